@@ -47,6 +47,13 @@ pub(crate) async fn item(
             refused.push(failure.detail().to_owned());
         }
     }
+    if refused.is_empty()
+        && let Some(message) = oms_plan::indistinct_tables(options, &tables)
+    {
+        let failure = Failure::new(codes::message::LOSS_NOT_ACCEPTED, message);
+        let action = "Give each of them its own topic in `kafka.topics`. If their rows have different keys, skip this item.";
+        return PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action).skippable();
+    }
     if refused.is_empty() && rebuilds && !settings.can_truncate() {
         let message = format!(
             "{} has no TRUNCATE message: when a table is sent again after DDL or lost changes, consumers keep rows that the source \
@@ -57,15 +64,6 @@ pub(crate) async fn item(
             status: PrecheckStatus::Warning,
             action: "Choose another format or encoding, or set `incremental.rebuild: ask` and `incremental.lost_changes: stop`."
                 .to_owned(),
-            ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
-        };
-    }
-    if refused.is_empty()
-        && let Some(message) = oms_plan::indistinct_tables(options, &tables)
-    {
-        return PrecheckItem {
-            status: PrecheckStatus::Warning,
-            action: "Give each of them its own topic in `kafka.topics`.".to_owned(),
             ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
         };
     }

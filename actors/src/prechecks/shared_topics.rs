@@ -69,7 +69,9 @@ pub fn shared_topics_item(
     let place = |p: &Project| (p.created_at_ms, p.id.clone());
     let own_place = state.project(own).and_then(|r| r.public.as_ref()).map(place);
     let is_later = |p: &Project| own_place.as_ref().is_some_and(|own| place(p) > *own);
+    let names_tables = format(options) != MessageFormat::DebeziumSmt;
     let (mut mistaken, mut mixed) = (Vec::new(), Vec::new());
+    let mut unnamed = Vec::new();
     for record in state.projects() {
         let Some((project, theirs)) = record
             .public
@@ -102,14 +104,14 @@ pub fn shared_topics_item(
                 mixed.push(format!(
                     "`{topic}` has messages in {there} of project {name:?} and would get {here}"
                 ));
+            } else if !names_tables {
+                unnamed.push(format!("`{topic}` gets other tables from project {name:?}"));
             }
         }
     }
-    if format(options) == MessageFormat::DebeziumSmt {
+    if !names_tables {
         for (topic, _) in wanted.iter().filter(|(_, tables)| tables.len() > 1) {
-            mixed.push(format!(
-                "`{topic}` gets several tables, which debezium_smt does not name"
-            ));
+            unnamed.push(format!("`{topic}` gets several tables"));
         }
     }
     let item = |status, code, message: String, action: &str| PrecheckItem {
@@ -137,6 +139,16 @@ pub fn shared_topics_item(
             ),
             "Give the tables another topic (`topic`) or another name in messages (`rename_to`). If readers tell them apart, or \
              the rows have different keys, skip this item.",
+        )
+    } else if !unnamed.is_empty() {
+        item(
+            PrecheckStatus::Failed,
+            Some(codes::message::LOSS_NOT_ACCEPTED),
+            format!(
+                "{}, and debezium_smt does not name a message's table",
+                listed(&unnamed)
+            ),
+            "Give each table its own topic (`topic`), or choose another format. If readers tell the tables apart, skip this item.",
         )
     } else if !mixed.is_empty() {
         let action = "Give the tables other topics, unless readers of these expect it.";

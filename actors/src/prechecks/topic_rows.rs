@@ -210,19 +210,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
     if !keyless.is_empty() {
         losses.push(CompactionLoss::KeylessRows.describe(&keyless));
     }
-    if !losses.is_empty() {
-        let (messages, actions): (Vec<String>, Vec<String>) = losses.into_iter().unzip();
-        let failure = Failure::new(codes::message::COMPACTED, messages.join("; "));
-        return Some(
-            PrecheckItem::failed(
-                PrecheckKey::MqCompaction,
-                PrecheckSide::Destination,
-                &failure,
-                &actions.join(" "),
-            )
-            .skippable(),
-        );
-    }
+
     let mut per_topic: BTreeMap<&str, usize> = BTreeMap::new();
     for table in tables {
         *per_topic.entry(&table.topic).or_default() += 1;
@@ -233,28 +221,34 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
                 .get(table.topic.as_str())
                 .is_some_and(|count| *count > 1)
     });
-    let mut hazards: Vec<ConsumerRisk> = Vec::new();
     if !shared.is_empty() {
-        hazards.push((
+        losses.push((
             format!(
                 "several rows may have one message key, of which compaction keeps one: {}",
                 listed(&shared)
             ),
-            "Give each table its own topic, `kafka.partition: hash`, and `key_columns` that are unique."
+            "Give each table its own topic, `kafka.partition: hash`, and `key_columns` that are unique. Or use topics with \
+             cleanup.policy=delete."
                 .to_owned(),
         ));
     }
+
     if spec.replicates_ddl() && RemovalMessages::of(options).statements {
-        hazards.push((
+        losses.push((
             "compaction keeps only a table's last DDL message, so a later one replaces a TRUNCATE".to_owned(),
-            "Run `omsnode project repair` after a TRUNCATE, or choose `kafka.format: debezium`.".to_owned(),
+            "Choose `kafka.format: debezium`. Or skip this item, and repair the table's topic after each TRUNCATE.".to_owned(),
         ));
     }
-    Some(warning_of(
-        PrecheckKey::MqCompaction,
-        hazards,
-        "compaction keeps the last message of every row",
-    ))
+
+    let key = PrecheckKey::MqCompaction;
+    if losses.is_empty() {
+        let message = "compaction keeps the last message of every row";
+        return Some(PrecheckItem::passed(key, PrecheckSide::Destination, message));
+    }
+
+    let (messages, actions): (Vec<String>, Vec<String>) = losses.into_iter().unzip();
+    let failure = Failure::new(codes::message::COMPACTED, messages.join("; "));
+    Some(PrecheckItem::failed(key, PrecheckSide::Destination, &failure, &actions.join(" ")).skippable())
 }
 
 #[cfg(test)]
@@ -330,8 +324,28 @@ mod tests {
         );
         assert_eq!(
             status(whole, &[("a", MessageKey::Shared)]),
-            Some(PrecheckStatus::Warning)
+            Some(PrecheckStatus::Failed)
         );
-        assert_eq!(status(whole, &[unique, unique]), Some(PrecheckStatus::Warning));
+        assert_eq!(status(whole, &[unique, unique]), Some(PrecheckStatus::Failed));
+    }
+
+    #[test]
+    fn compaction_is_refused_where_it_can_remove_a_truncate() {
+        let spec = ProjectSpec {
+            incremental: Some(IncrementalOptions {
+                ddl: DdlSynchronization::Follow as i32,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let table = KeyedTable {
+            name: TableName::new("d", "t"),
+            topic: "a".to_owned(),
+            key: MessageKey::Unique,
+        };
+
+        let item = compaction(&spec, &KafkaOptions::default(), &[table]).unwrap();
+        assert!(item.blocks(&[]) && item.message.contains("TRUNCATE"), "{item:?}");
+        assert!(!item.blocks(&["MQ_COMPACTION".to_owned()]));
     }
 }

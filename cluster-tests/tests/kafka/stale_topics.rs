@@ -107,6 +107,15 @@ async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen_long
     );
     assert!(item("MQ_REBUILD").action.contains("kafka.split_key_change"));
 
+    let unnamed: ProjectSpec = yaml_serde::from_str(
+        "{name: stale-unnamed, source: src, destination: dst, databases: [{name: shop}], \
+         kafka: {topic: stale-unnamed, format: debezium_smt}}",
+    )
+    .unwrap();
+    let unnamed = bed.launch(unnamed).await;
+    let (_, message) = unnamed.wait_failed(&bed.node).await.unwrap();
+    assert!(message.contains("MQ_TOPIC_SHARED"), "{message}");
+
     // A table without a key that is created later stops the stream before its first row.
     let compacted = "format: debezium_flatten, topic_config: [{name: cleanup.policy, value: compact}]";
     let later = launch(&bed, "stale-later", "later", compacted).await;

@@ -402,8 +402,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   MQ_COMPACTION: {
     title: { en: "Compacted topics", zh: "启用日志压实的主题" },
     advice: {
-      en: "Use a topic without compaction, or give every row its own message key and do not split messages.",
-      zh: "请使用未启用日志压实的主题，或确保每行都有唯一的消息键且不拆分消息。",
+      en: "Use a topic without compaction, or give every row its own message key, and send neither split nor DDL messages.",
+      zh: "请使用未启用日志压实的主题，或确保每行都有唯一的消息键，且不拆分消息、不发送 DDL 消息。",
     },
   },
   MQ_COMPRESSION: {
@@ -430,8 +430,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   MQ_FORMAT: {
     title: { en: "Message format", zh: "消息格式" },
     advice: {
-      en: "Choose a format that can hold every column and a TRUNCATE, or omit the columns that it cannot hold.",
-      zh: "请选择能够表示所有列和 TRUNCATE 的格式，或排除该格式无法表示的列。",
+      en: "Choose a format that holds every column and a TRUNCATE, or omit columns. Give tables with equal keys separate topics.",
+      zh: "请选择能够表示所有列和 TRUNCATE 的格式，或排除该格式无法表示的列。消息键相同的表请使用不同的主题。",
     },
   },
   MQ_MESSAGE_SIZE: {
@@ -486,8 +486,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   MQ_TOPIC_SHARED: {
     title: { en: "Topics of other projects", zh: "与其他项目共用的主题" },
     advice: {
-      en: "Choose another topic, or check that consumers can tell the projects' messages apart.",
-      zh: "请改用其他主题，或确认消费者能够区分各项目的消息。",
+      en: "Choose another topic, or check that consumers can tell the messages of all projects and tables apart.",
+      zh: "请改用其他主题，或确认消费者能够区分各项目和各表的消息。",
     },
   },
   MQ_VALUES: {

@@ -127,10 +127,12 @@ impl TableFilters {
         }
         self.report_unmatched(catalog, &tables, settings);
         if !self.columns.is_empty() {
-            settings.differs(
-                &self.columns.setting("column"),
-                "it was applied to the columns that exist now: a column that is added later, or is in a later table, may be sent although the list would hide it; add it to `omit_columns`",
-            );
+            let consequence = if self.columns.include.is_empty() {
+                "it was applied to the columns that exist now: a column that is added later, or is in a later table, may be sent although the list would hide it; add it to `omit_columns`"
+            } else {
+                "it was applied to the columns that exist now: a table with `columns` sends no column that is added later, even if the list matches it, and a later table is sent with all its columns"
+            };
+            settings.differs(&self.columns.setting("column"), consequence);
         }
         let has_column_lists = databases.iter().flat_map(|d| &d.tables).any(changes_columns);
         let open = self.open_settings();
@@ -158,6 +160,16 @@ impl TableFilters {
                 && pattern.matches(&format!("{database}.t"))
         };
         self.tables.include.is_empty() || self.tables.include.iter().any(covers)
+    }
+
+    /// Whether the column include list admits any column of this `database.table`.
+    fn takes_new_columns(&self, table: &str) -> bool {
+        // No column has this name, so only a wildcard matches it.
+        let unknown = format!("{table}.\0");
+        self.columns
+            .include
+            .iter()
+            .any(|pattern| pattern.matches(&unknown))
     }
 
     /// The settings that a list of names cannot stand for, because they also decide about names that do not exist yet.
@@ -321,7 +333,7 @@ impl TableFilters {
         // An include list must also hide columns that are added later.
         if self.columns.include.is_empty() {
             table.omit_columns = omitted;
-        } else if !omitted.is_empty() {
+        } else if !omitted.is_empty() || !self.takes_new_columns(&name) {
             table.columns = sent;
         }
         let mut key_columns = Vec::new();

@@ -329,6 +329,18 @@ fn patterns_select_now_and_later() {
 }
 
 #[test]
+fn an_include_list_of_all_present_columns_hides_later_ones() {
+    let (spec, _) = translated(
+        "database.include.list=shop\ncolumn.include.list=shop.items.(id|region|secret),shop.orders_.*",
+    );
+
+    let shop = &spec.databases[0];
+    assert!(shop.all_tables && shop.tables.len() == 1, "{shop:?}");
+    assert_eq!(shop.tables[0].name, "items");
+    assert_eq!(shop.tables[0].columns, ["id", "Region", "secret"]);
+}
+
+#[test]
 fn columns_keys_and_routes_are_resolved() {
     let (spec, differences) = translated(
         "database.include.list=shop\ncolumn.exclude.list=.*[.]SECRET\nmessage.key.columns=(.*).items:region,id\n\

@@ -106,7 +106,8 @@ async fn send(queue: Connection, formats: &[&str]) {
     )
     .await
     .unwrap();
-    omsnode(&node, 0, "project wait emptied");
+    let refusal = omsnode(&node, 1, "project wait emptied");
+    assert!(refusal.contains("emptied --table emptied.t"), "{refusal}");
     assert!(omsnode(&node, 0, "project show emptied").contains("emptied.t"));
 
     sql.execute(

@@ -407,12 +407,18 @@ impl<'s> LifeCycleRun<'s> {
         check_topics("caught up", &expected, &stale, topics).await
     }
 
+    /// Waits for the end of the source's log. A refusal for stale topics counts, because it claims that the others are right.
+    async fn has_sent_log(&mut self) -> anyhow::Result<bool> {
+        let (code, output) = self.attempt("project wait life --timeout 30s").await?;
+        Ok(code == 0 || output.contains(ProjectClient::STALE_TOPICS))
+    }
+
     pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
         let mut deadline = Deadline::new();
         loop {
             if !Box::pin(self.resume()).await? {
                 deadline = Deadline::new();
-            } else if self.attempt("project wait life --timeout 30s").await?.0 != 0 {
+            } else if !self.has_sent_log().await? {
                 deadline.retry("the project to catch up").await?;
             } else {
                 self.is_copying = false;

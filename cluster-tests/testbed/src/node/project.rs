@@ -142,7 +142,10 @@ impl ProjectClient {
         Ok((error.code, error.message))
     }
 
-    /// Waits until everything that the source has now is at the destination.
+    /// The words with which a wait is refused when all logged changes have been sent, but a topic is stale.
+    pub const STALE_TOPICS: &str = "topics of these tables are stale";
+
+    /// Waits until everything in the source's log is at the destination. Topics may be stale: see `Project::stale_topics`.
     pub async fn wait_caught_up(&self, node: &OmsNode) -> anyhow::Result<()> {
         self.wait_caught_up_within(node, TIMEOUT).await
     }
@@ -175,6 +178,7 @@ impl ProjectClient {
             match attempt.await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
+                Err(error) if is_stale(&error) => return Ok(()),
                 Err(error) if is_unavailable(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -251,6 +255,12 @@ fn is_unavailable(error: &anyhow::Error) -> bool {
         .downcast_ref::<tonic::Status>()
         .is_some_and(|s| matches!(s.code(), Code::Unavailable | Code::Unknown | Code::Cancelled))
         || error.downcast_ref::<tonic::transport::Error>().is_some()
+}
+
+fn is_stale(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<tonic::Status>()
+        .is_some_and(|status| status.message().contains(ProjectClient::STALE_TOPICS))
 }
 
 /// The last lines of the node's log.

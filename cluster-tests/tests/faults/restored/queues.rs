@@ -191,7 +191,7 @@ async fn a_topic_that_is_deleted_during_the_import_is_sent_again_long() {
         .await
         .unwrap();
     run(&bed.node, "project set p full.max_rows_per_second=0");
-    run(&bed.node, WAIT);
+    project().wait_caught_up(&bed.node).await.unwrap();
     let messages = bed::committed(&bed.bootstrap(), "rows").into_values().flatten();
     assert_eq!(
         ids(messages.filter(|message| message["postStruct"]["id"].is_i64())),

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     api::status,
+    observability::health::stale_topics_finding,
     security::{access::Principal, trust::ConnectionOrigin},
 };
 
@@ -138,7 +139,8 @@ impl ProjectApi {
         let destination =
             ProjectDestination::new(&self.0.data_source(&state, &record.destination_id)?, record)?;
         match destination.holds(record, target, committed.as_ref()).await {
-            Ok(true) => Ok(true),
+            // Checked last, so that this refusal also says that all logged changes have been sent.
+            Ok(true) => ensure_no_stale_topic(&project).map(|()| true),
             Err(failure) if !failure.is_transient() => Err(failure),
             Ok(false) | Err(_) => {
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -295,6 +297,17 @@ fn all_tables_stream(project: &Project) -> Result<bool, Failure> {
         error.message
     );
     Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
+}
+
+/// Refuses to call a stream caught up while consumers may have other rows than the source. Waiting would not correct them.
+fn ensure_no_stale_topic(project: &Project) -> Result<(), Failure> {
+    match stale_topics_finding(project) {
+        Some(finding) => Err(Failure::new(
+            codes::apply::TABLE_NOT_STREAMING,
+            finding.summary.en,
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Refuses to call a reverse project caught up while the old database has writes of others, which the new one lacks.

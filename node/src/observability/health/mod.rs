@@ -21,6 +21,7 @@ pub(crate) use self::{
     finding::{Finding, FindingCause, findings},
     group::group_health,
     progress::{ProgressByComponent, backlog_age_ms, observe, retention_used_percent},
+    stale_topics::finding as stale_topics_finding,
     switchover::writes_stopped_at_ms,
 };
 use crate::api::Backend;

@@ -9,7 +9,7 @@ use super::finding::{Finding, FindingCause, listed_zh};
 /// Tables that the command in a summary names.
 const MAX_NAMED_TABLES: usize = 10;
 
-pub(super) fn finding(project: &Project) -> Option<Finding> {
+pub(crate) fn finding(project: &Project) -> Option<Finding> {
     let since_ms = project.stale_topics.iter().map(|stale| stale.since_ms).min()?;
     // One command serves one kind, and a repair would not help those that need a new topic.
     let needs_new_topic = project.stale_topics.iter().any(|stale| stale.needs_new_topic);

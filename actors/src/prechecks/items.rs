@@ -10,7 +10,7 @@ use oms_core::{
 };
 use oms_meta::has_step;
 use oms_plan::{
-    Operation, label, losses, message_options, old_row_needs,
+    NewTables, Operation, label, losses, message_options, old_row_needs,
     options::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
@@ -119,6 +119,10 @@ async fn check_once(
         }
     };
     if are_connected(&items) {
+        if let Some(hidden) = Box::pin(hidden_tables(spec, database, &plan)).await? {
+            items.retain(|item| item.key != hidden.key || item.status != PrecheckStatus::Passed);
+            items.push(hidden);
+        }
         items.extend(database.precheck_replicas(&plan).await);
         if plan.steps.incr {
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
@@ -189,6 +193,28 @@ async fn check_once(
         }
     }
     Ok(items)
+}
+
+/// Fails if a database that is selected whole or by a pattern may have tables that the account cannot see.
+async fn hidden_tables(
+    spec: &ProjectSpec,
+    source: &dyn SourceDatabase,
+    plan: &PrecheckPlan,
+) -> Result<Option<PrecheckItem>, Failure> {
+    // A reverse project has the tables of its forward project, whatever else the databases hold.
+    if !spec.reverse_of.is_empty() {
+        return Ok(None);
+    }
+
+    let rules = NewTables::of(spec)?;
+    let present: Vec<String> = plan.source_databases().into_iter().map(str::to_owned).collect();
+    let mut databases = oms_plan::databases(spec, &present);
+    databases.retain(|database| rules.selects_unnamed_tables(database));
+    if databases.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(source.precheck_hidden_tables(&databases).await)
 }
 
 /// A backup lacks the DDL since its position, which is going to be replicated.

@@ -157,6 +157,12 @@ pub trait SourceDatabase: Send + Sync {
     /// failure is reported as the failed item `RDB_CONNECT`.
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem>;
 
+    /// Returns a failed item if the [catalog](SourceDatabase::catalog) may hide tables of these databases from the account.
+    /// Read-only.
+    async fn precheck_hidden_tables(&self, _databases: &[String]) -> Option<PrecheckItem> {
+        None
+    }
+
     /// Runs the precheck `DB_MASTER_SLAVE`. `None` if there are neither failover hosts nor a standby. Read-only.
     async fn precheck_replicas(&self, _plan: &PrecheckPlan) -> Option<PrecheckItem> {
         None

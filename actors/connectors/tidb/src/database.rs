@@ -146,6 +146,10 @@ impl SourceDatabase for TidbDatabase {
         precheck::amend(items, &self.endpoint, self.changefeed.as_ref(), plan).await
     }
 
+    async fn precheck_hidden_tables(&self, databases: &[String]) -> Option<PrecheckItem> {
+        self.sql.as_source()?.precheck_hidden_tables(databases).await
+    }
+
     async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
         let message = "the other direction has stopped before changes come back, so none can go in a loop";
         PrecheckItem::passed(PrecheckKey::LoopTest, side, message)

@@ -55,6 +55,13 @@ async fn missing_privileges_are_named() {
     ];
     root.run_all(&statements).await.unwrap();
     project.resume(node).await.unwrap().unwrap();
+    // The whole database is selected, and may have more tables than these two.
+    let (_, message) = project.wait_failed(node).await.unwrap();
+    mentions(&message, &["SELECT ON `shop`.*"]);
+    root.query_drop("GRANT SELECT ON `shop`.* TO 'oms'@'%'")
+        .await
+        .unwrap();
+    project.resume(node).await.unwrap().unwrap();
     let (_, message) = project.wait_failed(node).await.unwrap();
     assert!(
         !message.contains("OMS-SRC-") && message.contains("OMS-DST-0005"),

@@ -26,8 +26,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_ACCOUNT_FULL_READ_PRIVILEGE: {
     title: { en: "Privileges to read the tables", zh: "全量读取权限" },
     advice: {
-      en: "Grant the source's account SELECT on the selected objects. On PostgreSQL, row-level security must not apply to it.",
-      zh: "请为源端账号授予所选对象的 SELECT 权限。在 PostgreSQL 上，该账号不能受行级安全策略限制。",
+      en: "Grant the source's account SELECT on the selected objects, and on databases that are selected whole. On PostgreSQL, row-level security must not apply to it.",
+      zh: "请为源端账号授予所选对象的 SELECT 权限；整库迁移时需授予整个库的权限。在 PostgreSQL 上，该账号不能受行级安全策略限制。",
     },
   },
   DB_ACCOUNT_INCR_READ_PRIVILEGE: {

@@ -15,7 +15,7 @@ use oms_core::{
 use oms_mysql_family::{
     MysqlCollator, MysqlSql,
     connection::{ClientCertificate, Endpoint, Flavor, Side, TlsMode, failure, identity, started_at},
-    precheck::{check_replicas, run_source},
+    precheck::{check_hidden_tables, check_replicas, run_source},
     replicas::{Standby, find_primary},
     sink::MysqlValueRules,
 };
@@ -214,6 +214,10 @@ impl SourceDatabase for MysqlFamilyDatabase {
             items.extend(self.precheck_capture(plan).await);
         }
         items
+    }
+
+    async fn precheck_hidden_tables(&self, databases: &[String]) -> Option<PrecheckItem> {
+        Box::pin(check_hidden_tables(&self.endpoint, databases)).await
     }
 
     async fn precheck_replicas(&self, plan: &PrecheckPlan) -> Option<PrecheckItem> {

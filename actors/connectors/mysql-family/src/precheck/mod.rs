@@ -18,7 +18,7 @@ mod visibility;
 pub use grants::{GrantLine, GrantScope, Grants};
 pub(crate) use log::check_filters;
 pub use oceanbase_privileges::NEWER_OCEANBASE_PRIVILEGES;
-pub use privileges::account_name;
+pub use privileges::{account_name, check_hidden_tables};
 pub use replicas::check_replicas;
 pub use run::{run, run_destination, run_source};
 pub use system_views::MEMSTORE_QUERIES;

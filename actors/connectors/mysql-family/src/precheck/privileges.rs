@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Error, Row};
-use oms_core::{PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
+use oms_core::{
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes,
+};
 
 use super::{
     grants::Grants,
@@ -11,7 +13,7 @@ use super::{
 };
 use crate::{
     catalog::quoted,
-    connection::{Conn, Flavor, ServerInfo, is_refusal, variables},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure, is_refusal, variables},
 };
 
 /// Tables on which a privilege that the grants do not show is tried.
@@ -88,6 +90,46 @@ pub(super) async fn source(
         );
     }
     Ok(())
+}
+
+/// Fails unless the account may read all tables of these databases, because servers list only those on which it has a privilege.
+pub async fn check_hidden_tables(source: &Endpoint, databases: &[String]) -> Option<PrecheckItem> {
+    let failed = |cause: &Failure, action: &str| {
+        let key = PrecheckKey::DbAccountFullReadPrivilege;
+        PrecheckItem::failed(key, PrecheckSide::Source, cause, action).skippable()
+    };
+    let (grants, account) = match grants_and_account(source).await {
+        Ok(found) => found,
+        Err(cause) => return Some(failed(&cause, cause.code().action())),
+    };
+
+    let missing: Vec<String> = databases
+        .iter()
+        .filter(|database| !grants.has_on_database("SELECT", database))
+        .map(|database| format!("SELECT ON {}.*", quoted(database)))
+        .collect();
+    if missing.is_empty() {
+        return None;
+    }
+
+    let detail = format!(
+        "without {}, tables that the account cannot see would be left out",
+        listed(&missing)
+    );
+    let introduction = "Select the tables by name, or run at the source:";
+    Some(failed(
+        &Failure::new(codes::src::PRIVILEGE_MISSING, detail),
+        &grant_advice(&missing, &account, introduction),
+    ))
+}
+
+async fn grants_and_account(source: &Endpoint) -> Result<(Grants, String), Failure> {
+    let at_source = |error| failure(error, Side::Source);
+    let mut conn = connect(source, Side::Source).await?;
+
+    let grants = Grants::query(&mut conn).await.map_err(at_source)?;
+    let account = current_account(&mut conn).await.map_err(at_source)?;
+    Ok((grants, account))
 }
 
 /// Whether the position of a snapshot in the log can be known. Without GTIDs that takes MySQL's list of open transactions.

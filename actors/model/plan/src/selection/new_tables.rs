@@ -59,6 +59,12 @@ impl NewTables {
         rules.any(|rule| rule.database.name().is_none())
     }
 
+    /// Whether tables of a database are selected without being named: it is selected whole, or a rule has a pattern for them.
+    pub fn selects_unnamed_tables(&self, database: &str) -> bool {
+        let has_pattern = |rule: &MatchRule| rule.matches_database(database) && rule.pattern.name().is_none();
+        self.whole.contains_key(database) || self.include.iter().any(has_pattern)
+    }
+
     /// The name at the destination of a database whose new tables may be selected. The caller leaves out the server's own.
     pub fn database(&self, name: &str) -> Option<String> {
         if let Some((to, _)) = self.whole.get(name) {
@@ -126,6 +132,21 @@ mod tests {
         let mut whole = names(&["a"]);
         whole.databases[0].all_tables = true;
         assert_eq!(to(whole, "d", "new"), Some("`f`.`new`".into()));
+    }
+
+    #[test]
+    fn a_rule_without_a_pattern_selects_only_what_it_names() {
+        let spec = ProjectSpec {
+            rules: Some(MatchRules {
+                include: vec!["named.orders".into(), "matched.order*".into()],
+                exclude: Vec::new(),
+            }),
+            ..Default::default()
+        };
+
+        let new = NewTables::of(&spec).unwrap();
+        let selects = ["named", "matched", "other"].map(|database| new.selects_unnamed_tables(database));
+        assert_eq!(selects, [false, true, false]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ mod switchover_schemas;
 
 use std::time::{Duration, Instant};
 
-use oms_proto::v1::{ProjectSpec, StepKind, StepState};
+use oms_proto::v1::{PrecheckItem, PrecheckStatus, ProjectSpec, StepKind, StepState, ValidateProjectRequest};
 use oms_testbed::{
     Client, OmsNode, Postgres, PostgresClient, ProjectClient, Server, ServerKind, ServerOptions,
 };
@@ -47,6 +47,24 @@ pub(crate) fn spec(more: &str) -> ProjectSpec {
         spec.databases = yaml_serde::from_str("[{name: public, rename_to: shop}]").unwrap();
     }
     spec
+}
+
+/// The failed prechecks of a [`spec`], without a project.
+async fn failed_validation(bed: &PostgresFixture, more: &str) -> Vec<PrecheckItem> {
+    let request = ValidateProjectRequest {
+        spec: Some(spec(more)),
+        offline: false,
+    };
+    let mut projects = bed.node.projects().await.unwrap();
+
+    let mut items = projects
+        .validate_project(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .items;
+    items.retain(|item| item.status() == PrecheckStatus::Failed);
+    items
 }
 
 /// Asks until the query's first value is true.

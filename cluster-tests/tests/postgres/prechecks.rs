@@ -4,7 +4,7 @@ use oms_proto::v1::{
     PrecheckStatus, Project, SwitchStepKind, SwitchStepState, SwitchoverState, UpdateDataSourceRequest,
 };
 
-use super::{PostgresFixture, reverse::omsnode, spec};
+use super::{PostgresFixture, failed_validation, reverse::omsnode, spec};
 use crate::switchover::present;
 
 /// The advice of the items that failed, by their keys.
@@ -167,7 +167,19 @@ async fn large_objects_move_or_are_named() {
     let bed = PostgresFixture::usual("
     CREATE DOMAIN lo AS oid; CREATE TYPE file AS (name text, content lo);
     CREATE TABLE t (id int PRIMARY KEY, plain oid, of_domain lo, in_array lo[], in_row file, unused oid, number oid, omitted oid);
-    INSERT INTO t SELECT 1, o, o, ARRAY[o], ROW('a', o)::file, NULL, 7, o FROM lo_from_bytea(0, 'contract') o").await;
+    CREATE TABLE in_text (id int PRIMARY KEY, body text); INSERT INTO in_text VALUES (1, lo_from_bytea(0, 'letter')::text)").await;
+
+    // Only a text column refers to an object.
+    let in_text = "databases: [{name: public, rename_to: shop, tables: [{name: in_text}]}]";
+    let refused = failed_validation(&bed, in_text).await;
+    let is_named = refused
+        .iter()
+        .any(|item| item.key == "DB_TABLE_LOB_SIZE" && item.skippable);
+    assert!(is_named, "{refused:?}");
+    bed.run("ALTER TABLE in_text ALTER body TYPE bytea USING lo_get(body::oid); DROP TABLE in_text")
+        .await;
+
+    bed.run("INSERT INTO t SELECT 1, o, o, ARRAY[o], ROW('a', o)::file, NULL, 7, o FROM lo_from_bytea(0, 'contract') o").await;
     bed.node
         .launch(spec(
             "databases: [{name: public, rename_to: shop, tables: [{name: t, omit_columns: [omitted]}]}]",

@@ -324,8 +324,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_TABLE_LOB_SIZE: {
     title: { en: "Large objects", zh: "大对象" },
     advice: {
-      en: "Check that the largest values fit the destination. From PostgreSQL, list the columns that refer to large objects in values.large_objects.",
-      zh: "请确认目标端能够容纳最大的值。源端为 PostgreSQL 时，请在 values.large_objects 中列出引用大对象的列。",
+      en: "Check that the largest values fit the destination. From PostgreSQL, list the oid columns that refer to large objects in values.large_objects, and convert other such columns to bytea.",
+      zh: "请确认目标端能够容纳最大的值。源端为 PostgreSQL 时，请在 values.large_objects 中列出引用大对象的 oid 列，并将其他类型的此类列转换为 bytea。",
     },
   },
   DB_TABLE_NAME_UNIQUE: {

@@ -5,7 +5,7 @@ use std::fmt;
 use oms_core::{Failure, TableName, codes};
 use oms_plan::options::values::column_name;
 
-use super::load;
+use super::{load, relations_by_name};
 use crate::{connection::Session, schema::value_policy::large_object_obstacle, sql};
 
 /// `oid` and the types that contain it: domains such as `lo`, arrays and composite types, at any depth.
@@ -90,6 +90,33 @@ pub(crate) async fn large_object_columns(
         }
     }
     Ok(names)
+}
+
+/// Whether the database has large objects, and no [`OidColumn`] that the account can read refers to one.
+pub(crate) async fn has_only_unreferenced_objects(session: &Session) -> Result<bool, Failure> {
+    let objects = session.since(90_000, "pg_largeobject_metadata", "pg_largeobject");
+    let [has_objects] = session
+        .texts(&format!("SELECT EXISTS (SELECT 1 FROM {objects})"))
+        .await?;
+    if has_objects != "t" {
+        return Ok(false);
+    }
+
+    let mut columns = oid_columns(session).await?;
+    // Not even a superuser can read the temporary tables of other sessions.
+    columns.retain(|column| !column.table.database.starts_with("pg_temp_"));
+    let names: Vec<TableName> = columns.iter().map(|column| column.table.clone()).collect();
+    let tables = relations_by_name(session, &names).await?;
+
+    for column in &columns {
+        let is_readable = tables
+            .get(&column.table)
+            .is_some_and(|table| table.is_readable && !table.hides_rows);
+        if is_readable && column.contents(session).await? == OidContents::LargeObjects {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 impl OidColumn {

@@ -17,7 +17,9 @@ mod types;
 pub(crate) use behaviour::{Behaviour, behaviours};
 pub(crate) use constraints::{Constraint, constraints};
 pub(crate) use indexes::{Index, PartOrder};
-pub(crate) use large_objects::{OidContents, large_object_columns, oid_columns};
+pub(crate) use large_objects::{
+    OidContents, has_only_unreferenced_objects, large_object_columns, oid_columns,
+};
 pub(crate) use listing::{objects, routines, triggers};
 pub(crate) use relations::{
     Relation, RelationKind, ReplicaIdentity, relations_by_name, relations_by_oid, relations_in,

@@ -3,9 +3,9 @@
 
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, codes, listed};
 
-use super::{none_of, warning};
+use super::{SIDE, none_of, warning};
 use crate::{
-    catalog::{OidContents, Table, oid_columns},
+    catalog::{OidContents, Table, has_only_unreferenced_objects, oid_columns},
     connection::Session,
 };
 
@@ -73,6 +73,24 @@ pub(super) async fn item(
         actions.push("Do not store large objects in columns that move as numbers while the project runs.");
     }
     Ok((!messages.is_empty()).then(|| warning(KEY, messages.join("; "), &actions.join(" "))))
+}
+
+/// Fails if the numbers of the database's large objects can only be in columns of other types, as Hibernate keeps them.
+pub(super) async fn unreferenced_item(session: &Session) -> Result<Option<PrecheckItem>, Failure> {
+    if !has_only_unreferenced_objects(session).await? {
+        return Ok(None);
+    }
+
+    let failure = Failure::new(
+        codes::src::TYPE_NOT_SUPPORTED,
+        "the database has large objects, and no readable column of type oid refers to one: if text or bigint columns hold \
+         their numbers, only the numbers would move",
+    );
+    let action = "Store the contents in the table (ALTER TABLE t ALTER c TYPE bytea USING lo_get(c::oid)). If the selected tables \
+                  use no large objects, or you move them yourself, add DB_TABLE_LOB_SIZE to `precheck.skip` and resume.";
+    Ok(Some(
+        PrecheckItem::failed(KEY, SIDE, &failure, action).skippable(),
+    ))
 }
 
 /// Whether the project takes a column, under whatever name: it is marked, and looked for in the projection.

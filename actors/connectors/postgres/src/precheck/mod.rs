@@ -107,6 +107,9 @@ async fn check(
         checked
             .items
             .extend(large_objects::item(session, plan, &tables).await?);
+        checked
+            .items
+            .extend(large_objects::unreferenced_item(session).await?);
     }
     if plan.steps.incr {
         replication::check(session, endpoint, plan, &tables, target, &mut checked.items).await?;

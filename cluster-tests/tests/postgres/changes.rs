@@ -3,7 +3,7 @@
 use oms_proto::v1::{ObjectName, RemoveObjectsRequest, StepKind, StepState};
 use oms_testbed::{Postgres, ServerKind};
 
-use super::{PostgresFixture, reverse::omsnode, spec};
+use super::{PostgresFixture, failed_validation, reverse::omsnode, spec};
 use crate::wording::{
     KEY_CHANGED, PARTITION_ATTACHED, PARTITION_DROPPED, PARTITION_TRUNCATED, RENAMED_TO, TABLE_DROPPED,
     TABLE_REWRITTEN, TYPE_CHANGED, VALUES_NOT_LOGGED,
@@ -24,6 +24,14 @@ async fn toast_truncate_and_partitions_are_applied() {
     CREATE TABLE sales_0 PARTITION OF sales FOR VALUES FROM (0) TO (10);
     CREATE TABLE sales_1 (id int NOT NULL, day int NOT NULL); ALTER TABLE sales ATTACH PARTITION sales_1 FOR VALUES FROM (10) TO (20);
     INSERT INTO sales VALUES (1, 100), (11, 101)")).await;
+
+    // Partitions move with their table, and inheriting tables do not.
+    let parents = "databases: [{name: public, rename_to: shop, tables: [{name: stage}, {name: sales}]}]";
+    let refused = failed_validation(&bed, parents).await;
+    let item = refused.iter().find(|item| item.key == "DB_TABLE_TYPE").unwrap();
+    assert!(item.skippable && item.message.contains("`child`"), "{item:?}");
+    assert!(!item.message.contains("sales"), "{item:?}");
+
     bed.migrate("").await;
     bed.run("UPDATE docs SET n = 1; UPDATE docs SET id = 3 WHERE id = 2; UPDATE whole SET n = 1")
         .await;

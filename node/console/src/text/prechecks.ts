@@ -344,7 +344,10 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   },
   DB_TABLE_TYPE: {
     title: { en: "Table types", zh: "表类型" },
-    advice: { en: "Leave out the objects that are not base tables.", zh: "请排除不是普通表的对象。" },
+    advice: {
+      en: "Leave out the objects that are not base tables. On PostgreSQL, also select the tables that inherit from a selected one.",
+      zh: "请排除不是普通表的对象。在 PostgreSQL 上，请同时选择继承自所选表的子表。",
+    },
   },
   DB_TIMEZONE: {
     title: { en: "Time zones", zh: "时区" },

@@ -22,6 +22,6 @@ pub(crate) use large_objects::{
 };
 pub(crate) use listing::{objects, routines, triggers};
 pub(crate) use relations::{
-    Relation, RelationKind, ReplicaIdentity, relations_by_name, relations_by_oid, relations_in,
+    Relation, RelationKind, ReplicaIdentity, children, relations_by_name, relations_by_oid, relations_in,
 };
 pub(crate) use tables::{Attribute, Table, load, load_relations};

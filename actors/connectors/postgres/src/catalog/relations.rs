@@ -188,12 +188,17 @@ pub(crate) async fn relations_by_name(
         .collect())
 }
 
+/// The tables that inherit directly from a table, or are its direct partitions.
+pub(crate) async fn children(session: &Session, table: u32) -> Result<Vec<Relation>, Failure> {
+    let condition = "c.oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1)";
+    query(session, condition, &table).await
+}
+
 /// The partitions of all levels that hold the rows of a partitioned table.
 pub(super) async fn partitions(session: &Session, table: u32) -> Result<Vec<Relation>, Failure> {
-    let condition = "c.oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1)";
     let (mut leaves, mut parents) = (Vec::new(), std::collections::VecDeque::from([(table, 0)]));
     while let Some((parent, attachment)) = parents.pop_front() {
-        for mut child in query(session, condition, &parent).await? {
+        for mut child in children(session, parent).await? {
             child.attachment += attachment;
             if child.kind == RelationKind::Partitioned {
                 parents.push_back((child.oid, child.attachment));

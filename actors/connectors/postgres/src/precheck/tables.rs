@@ -6,7 +6,7 @@ use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, TableName, code
 
 use super::{SIDE, none_of, warning};
 use crate::{
-    catalog::{self, Relation, Table},
+    catalog::{self, Relation, RelationKind, Table},
     connection::{Endpoint, Session},
     sql,
 };
@@ -46,13 +46,17 @@ pub(super) async fn check(
     let (relations, others): (Vec<Relation>, Vec<Relation>) =
         selected.partition(|relation| relation.is_table() && !relation.is_partition);
     let others: Vec<String> = others.iter().map(|relation| relation.name.to_string()).collect();
-    items.push(none_of(
-        PrecheckKey::DbTableType,
-        codes::src::TYPE_NOT_SUPPORTED,
-        &others,
-        "foreign tables, views or partitions among the tables",
-        "Leave them out; a partitioned table moves as a whole.",
-    ));
+    let left_behind = unselected_children(session, &relations).await?;
+    if !others.is_empty() || left_behind.is_none() {
+        items.push(none_of(
+            PrecheckKey::DbTableType,
+            codes::src::TYPE_NOT_SUPPORTED,
+            &others,
+            "foreign tables, views or partitions among the tables",
+            "Leave them out; a partitioned table moves as a whole.",
+        ));
+    }
+    items.extend(left_behind);
 
     let role = sql::identifier(&endpoint.user);
     let (mut unreadable, mut statements) = (Vec::new(), BTreeSet::new());
@@ -96,4 +100,37 @@ false => warning(PrecheckKey::DbUkIndex, format!("tables without a usable key: {
 "They are read in one consistent snapshot, and from the start after an interruption. A key makes them faster."),
 });
     Ok(tables)
+}
+
+/// Fails for tables that inherit from a selected one and are not selected. Queries of the parent show their rows, but it moves
+/// with its own only.
+async fn unselected_children(
+    session: &Session,
+    selected: &[Relation],
+) -> Result<Option<PrecheckItem>, Failure> {
+    let selected_oids: BTreeSet<u32> = selected.iter().map(|table| table.oid).collect();
+    let mut unselected = Vec::new();
+    for parent in selected {
+        if parent.kind != RelationKind::Table || !parent.has_children {
+            continue;
+        }
+        for child in catalog::children(session, parent.oid).await? {
+            if !selected_oids.contains(&child.oid) {
+                unselected.push(format!("{} (of {})", child.name, parent.name));
+            }
+        }
+    }
+    if unselected.is_empty() {
+        return Ok(None);
+    }
+
+    let item = none_of(
+        PrecheckKey::DbTableType,
+        codes::src::TYPE_NOT_SUPPORTED,
+        &unselected,
+        "inheriting tables that are not selected, whose rows would not move with their parent",
+        "Select them too, or leave out the parent. Copy a hypertable of TimescaleDB into a plain table, and select that. \
+         To move only the parent's own rows, add DB_TABLE_TYPE to `precheck.skip`.",
+    );
+    Ok(Some(item.skippable()))
 }

@@ -15,7 +15,7 @@ use oms_plan::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
     },
-    route_obstacle, server_id, table_name, table_transforms,
+    route_obstacle, server_id, skips_precheck, table_name, table_transforms,
 };
 use oms_proto::{
     meta::SelectedObject,
@@ -192,7 +192,17 @@ async fn check_once(
             item.status = PrecheckStatus::Warning;
         }
     }
+    if !spec.reverse_of.is_empty() && skips_precheck(spec, PrecheckKey::DbAccountProgramPrivilege) {
+        items.iter_mut().for_each(allow_hidden_triggers);
+    }
     Ok(items)
+}
+
+/// Whoever has switched over without seeing triggers has said that there are none, and still needs the reverse project.
+fn allow_hidden_triggers(item: &mut PrecheckItem) {
+    if item.key == PrecheckKey::DbTrigger && item.code == Some(codes::dst::PRIVILEGE_MISSING) {
+        item.status = PrecheckStatus::Warning;
+    }
 }
 
 /// Fails if a database that is selected whole or by a pattern may have tables that the account cannot see.

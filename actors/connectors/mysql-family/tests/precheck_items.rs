@@ -190,6 +190,23 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
         .unwrap();
     assert_eq!(item.status, PrecheckStatus::Passed, "{item:?}");
 
+    // Only a table that exists can have a trigger that the account does not see.
+    assert!(!failed(&items).contains(&PrecheckKey::DbTrigger), "{items:#?}");
+    if !to.is_oceanbase() {
+        let existing = plan(&[("n", "keyed")], &[]);
+        let items = run(&s, &poor, &existing).await;
+        let item = items.iter().find(|i| i.key == PrecheckKey::DbTrigger).unwrap();
+        assert!(
+            item.status == PrecheckStatus::Failed && item.skippable,
+            "{item:?}"
+        );
+
+        let grant = item.action.split_once("server: ").unwrap().1;
+        there.query_drop(grant.trim_end_matches(';')).await.unwrap();
+        let items = run(&s, &poor, &existing).await;
+        assert!(!failed(&items).contains(&PrecheckKey::DbTrigger), "{items:#?}");
+    }
+
     let oms = run(
         &endpoint(&source, "oms"),
         &endpoint(&destination, "oms"),

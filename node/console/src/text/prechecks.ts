@@ -366,8 +366,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_TRIGGER: {
     title: { en: "Triggers at the destination", zh: "目标端触发器" },
     advice: {
-      en: "Guard the triggers or drop them until the switchover. Otherwise they fire again on replicated rows.",
-      zh: "请为触发器添加防护条件，或先删除、待切换时再创建，否则复制的行会再次触发它们。",
+      en: "Guard the triggers or drop them until the switchover. Otherwise they fire again on replicated rows. The account needs the TRIGGER privilege to see them.",
+      zh: "请为触发器添加防护条件，或先删除、待切换时再创建，否则复制的行会再次触发它们。账号需要 TRIGGER 权限才能看到触发器。",
     },
   },
   DB_UK_INDEX: {

@@ -15,10 +15,11 @@ use oms_core::{
 use super::{
     foreign_keys,
     ledger::{PrecheckCollector, listed},
+    visibility::{HiddenPrograms, hidden_programs},
 };
 use crate::{
     catalog::{Catalog, CatalogObject, Database, ObjectType},
-    connection::{Flavor, ServerInfo},
+    connection::{Flavor, ServerInfo, Side},
 };
 
 pub(super) use oms_core::table_rules::folded;
@@ -299,22 +300,14 @@ pub(super) async fn destination(
             }
         }
     }
-    if triggers.is_empty() {
-        ledger.passed(PrecheckKey::DbTrigger, side, "no triggers on destination tables");
-    } else {
-        ledger.failed_skippable(
-            PrecheckKey::DbTrigger,
-            side,
-            None,
-            format!("triggers on destination tables: {}", listed(&triggers)),
-            "Drop them until the migration is over: they would run again for every row that is written.",
-        );
-    }
     let existing: Vec<&(TableName, TableName)> = plan
         .tables
         .iter()
         .filter(|(_, d)| find(&objects, d, fold).is_some())
         .collect();
+    let names: Vec<TableName> = existing.iter().map(|(_, d)| d.clone()).collect();
+    let hidden = hidden_triggers(catalog, info, &names).await?;
+    report_triggers(&triggers, &hidden, ledger);
     if !plan.steps.schema {
         let missing: Vec<String> = plan
             .tables
@@ -332,7 +325,6 @@ pub(super) async fn destination(
             code.action(),
         );
     }
-    let names: Vec<TableName> = existing.iter().map(|(_, d)| d.clone()).collect();
     let loaded = catalog.load_tables(&names).await?;
     engines::destination(&loaded, ledger);
     let mut different = Vec::new();
@@ -363,6 +355,50 @@ pub(super) async fn destination(
          either end, so that both tables have it.",
     );
     Ok(())
+}
+
+/// The privileges that the account lacks to see the triggers of these destination tables.
+async fn hidden_triggers(
+    catalog: &mut Catalog<'_>,
+    info: &ServerInfo,
+    tables: &[TableName],
+) -> Result<Vec<HiddenPrograms>, Failure> {
+    if tables.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let mut hidden = hidden_programs(catalog.connection(), info, tables, Side::Destination).await?;
+    hidden.retain(|programs| programs.kind == "triggers");
+    Ok(hidden)
+}
+
+fn report_triggers(firing: &[String], hidden: &[HiddenPrograms], ledger: &mut PrecheckCollector) {
+    let key = PrecheckKey::DbTrigger;
+    let side = PrecheckSide::Destination;
+    if firing.is_empty() && hidden.is_empty() {
+        ledger.passed(key, side, "no triggers on destination tables");
+    }
+
+    if !firing.is_empty() {
+        ledger.failed_skippable(
+            key,
+            side,
+            None,
+            format!("triggers on destination tables: {}", listed(firing)),
+            "Drop them until the migration is over: they would run again for every row that is written.",
+        );
+    }
+
+    if !hidden.is_empty() {
+        let (message, grants) = HiddenPrograms::message_and_grants(hidden);
+        ledger.failed_skippable(
+            key,
+            side,
+            Some(codes::dst::PRIVILEGE_MISSING),
+            message,
+            &format!("A trigger would run for every row that is written. Run at that server: {grants}"),
+        );
+    }
 }
 
 /// Two sources may not become one destination table, also not by the destination's folding, unless they are merged.

@@ -35,7 +35,11 @@ pub(crate) async fn items(
             {
                 (item.status, item.code) = (PrecheckStatus::Warning, None);
             }
-            if item.key == PrecheckKey::DbTrigger && item.status == PrecheckStatus::Failed {
+            // With a code, the item is about a missing privilege.
+            if item.key == PrecheckKey::DbTrigger
+                && item.status == PrecheckStatus::Failed
+                && item.code.is_none()
+            {
                 let tables: Vec<_> = plan.tables.iter().map(|(_, table)| table.clone()).collect();
                 // The item fails with its general advice if the triggers cannot be read.
                 if let Ok(Some(advice)) = Box::pin(guard_advice(to, &tables)).await {

@@ -103,6 +103,10 @@ fn privileges(
     if is_captured && flavor != Flavor::OceanBase {
         others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
     }
+    // A former replica cannot be told from a stopped one without it.
+    if is_captured && flavor == Flavor::MariaDb {
+        others.push(("/*!100509 SLAVE MONITOR, */ USAGE", "*.*"));
+    }
     // PROCESS shows open transactions, and so who holds a lock. Without GTIDs, MySQL's snapshots are placed in the log by them.
     let names_blockers = is_destination && flavor != Flavor::TiDb;
     if switches || names_blockers || (is_captured && flavor == Flavor::Mysql) {
@@ -256,6 +260,7 @@ mod tests {
         let script = grants(Flavor::MariaDb, &request(AccountRole::Site)).join("\n");
         for needed in [
             "REPLICATION SLAVE",
+            "SLAVE MONITOR",
             "DELETE",
             "TRIGGER",
             "LOCK TABLES",

@@ -209,12 +209,13 @@ fn evaluate_settings(
             ledger.failed_skippable(KEY, SOURCE, Some(codes::src::LOG_DISABLED), message, LOG_UPDATES);
             ledger.set_read_only(!is_on("wsrep_on") && !matches!(found.replicates, ReplicaStatus::Yes));
         } else if found.replicates == ReplicaStatus::Perhaps {
-            ledger.warning(
+            ledger.failed_skippable(
                 KEY,
                 SOURCE,
+                Some(codes::src::PRIVILEGE_MISSING),
                 "log_slave_updates is OFF, and the account may not ask whether the server is a replica \
                  (REPLICATION CLIENT; SLAVE MONITOR of MariaDB): replicated changes would be missed",
-                LOG_UPDATES,
+                &format!("Grant that privilege; `omsnode grants` prints the statement. If it is a replica: {LOG_UPDATES}"),
             );
         }
         sound &= role.is_none() && found.replicates == ReplicaStatus::No;
@@ -436,7 +437,7 @@ mod tests {
         let (off, galera) = (("log_slave_updates", "OFF"), ("wsrep_on", "ON"));
         assert_eq!(status(ReplicaStatus::No, &[off]), PrecheckStatus::Passed);
         assert_eq!(status(ReplicaStatus::Yes, &[off]), PrecheckStatus::Failed);
-        assert_eq!(status(ReplicaStatus::Perhaps, &[off]), PrecheckStatus::Warning);
+        assert_eq!(status(ReplicaStatus::Perhaps, &[off]), PrecheckStatus::Failed);
         assert_eq!(status(ReplicaStatus::No, &[off, galera]), PrecheckStatus::Failed);
         assert_eq!(
             status(ReplicaStatus::No, &[("log_slave_updates", "ON"), galera]),

@@ -145,6 +145,28 @@ pub(super) async fn project_item(
     })
 }
 
+/// Turns the warnings about clocks into failures if commit times decide the conflicts of any table.
+pub(super) fn require_synchronized_clocks(options: &ConflictOptions, items: &mut [PrecheckItem]) {
+    let uses_clocks = options.winner() == ConflictWinner::LastWriter
+        || options
+            .tables
+            .iter()
+            .any(|rule| rule.winner() == ConflictWinner::LastWriter);
+    if !uses_clocks {
+        return;
+    }
+
+    for item in items {
+        if item.key == PrecheckKey::DbTimeSync && item.status == PrecheckStatus::Warning {
+            item.status = PrecheckStatus::Failed;
+            item.skippable = true;
+            "Synchronize the clocks of the servers and the node, or choose another `conflicts.winner`: under `last_writer`, \
+             an earlier write would replace a later one."
+                .clone_into(&mut item.action);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use oms_core::{Column, Key, KeyPart};
@@ -184,6 +206,33 @@ mod tests {
             estimated_rows: 0,
             estimated_bytes: 0,
             cascades: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_fails_only_where_it_decides_conflicts() {
+        use ConflictWinner::{LastWriter, Priority};
+
+        for (of_project, of_table, expected) in [
+            (LastWriter, Priority, PrecheckStatus::Failed),
+            (Priority, LastWriter, PrecheckStatus::Failed),
+            (Priority, Priority, PrecheckStatus::Warning),
+        ] {
+            let options = ConflictOptions {
+                winner: of_project as i32,
+                tables: vec![TableConflictRule {
+                    winner: of_table as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let mut items = [
+                PrecheckItem::warning(PrecheckKey::DbTimeSync, PrecheckSide::Source, "", ""),
+                PrecheckItem::passed(PrecheckKey::DbTimeSync, PrecheckSide::Destination, ""),
+            ];
+
+            require_synchronized_clocks(&options, &mut items);
+            assert_eq!(items.map(|item| item.status), [expected, PrecheckStatus::Passed]);
         }
     }
 

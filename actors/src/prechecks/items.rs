@@ -156,6 +156,7 @@ async fn check_once(
             items.extend(Box::pin(checking).await);
         }
         if let Some(options) = &spec.conflicts {
+            conflict_rules::require_synchronized_clocks(options, &mut items);
             let checking = conflict_rules::project_item(options, source, destination, &plan.tables);
             items.extend(Box::pin(checking).await);
         }

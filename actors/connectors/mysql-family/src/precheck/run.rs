@@ -1,5 +1,7 @@
 //! Runs all precheck items of a project.
 
+use std::time::Instant;
+
 use futures::future::BoxFuture;
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableSchema};
 
@@ -19,7 +21,7 @@ use crate::{
 pub fn run_source<'f>(source: &'f Endpoint, plan: &'f PrecheckPlan) -> BoxFuture<'f, Vec<PrecheckItem>> {
     Box::pin(async move {
         let mut ledger = PrecheckCollector::default();
-        if let Some((mut conn, end)) = open(source, Side::Source, plan, &mut ledger).await {
+        if let Some((mut conn, end)) = open(source, Side::Source, plan, Instant::now(), &mut ledger).await {
             if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
                 ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Source, &e);
             }
@@ -42,7 +44,9 @@ pub fn run_destination<'f>(
 ) -> BoxFuture<'f, Vec<PrecheckItem>> {
     Box::pin(async move {
         let mut ledger = PrecheckCollector::default();
-        if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
+        if let Some((mut conn, end)) =
+            open(destination, Side::Destination, plan, Instant::now(), &mut ledger).await
+        {
             let found = objects::SourceObjects { tables };
             if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
                 ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Destination, &e);
@@ -62,8 +66,9 @@ pub fn run<'f>(
 ) -> BoxFuture<'f, Vec<PrecheckItem>> {
     Box::pin(async move {
         let mut ledger = PrecheckCollector::default();
-        let from = open(source, Side::Source, plan, &mut ledger).await;
-        let to = open(destination, Side::Destination, plan, &mut ledger).await;
+        let began = Instant::now();
+        let from = open(source, Side::Source, plan, began, &mut ledger).await;
+        let to = open(destination, Side::Destination, plan, began, &mut ledger).await;
         let mut found = objects::SourceObjects::default();
         let mut ends = (None, None);
         if let Some((mut conn, end)) = from {
@@ -103,10 +108,12 @@ pub fn run<'f>(
     })
 }
 
+/// `began` is when the plan's time was current.
 async fn open(
     endpoint: &Endpoint,
     side: Side,
     plan: &PrecheckPlan,
+    began: Instant,
     ledger: &mut PrecheckCollector,
 ) -> Option<(Conn, ServerFacts)> {
     let place = match side {
@@ -117,7 +124,9 @@ async fn open(
     let opened = async {
         let mut conn = connect(endpoint, side).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;
-        let end = ServerFacts::read(&mut conn, info, plan.now_us)
+        // A slow login must not count as a wrong clock.
+        let elapsed_us = i64::try_from(began.elapsed().as_micros()).unwrap_or_default();
+        let end = ServerFacts::read(&mut conn, info, plan.now_us.saturating_add(elapsed_us))
             .await
             .map_err(|e| failure(e, side))?;
         Ok::<_, Failure>((conn, end))

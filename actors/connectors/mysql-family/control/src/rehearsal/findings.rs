@@ -39,9 +39,10 @@ impl RehearsalFindings {
         let for_later = (!unused.is_empty())
             .then(|| format!("not supported, should later DDL bring it: {}", unused.join(", ")));
 
-        let status = if !self.refused.is_empty() || !self.unfit_types.is_empty() {
+        let has_unfit_values = !self.unfit_types.is_empty() || !self.unfit_defaults.is_empty();
+        let status = if !self.refused.is_empty() || has_unfit_values {
             PrecheckStatus::Failed
-        } else if !used.is_empty() || !self.unfit_defaults.is_empty() {
+        } else if !used.is_empty() {
             PrecheckStatus::Warning
         } else if !self.unchecked.is_empty() {
             PrecheckStatus::NotChecked
@@ -78,7 +79,8 @@ impl RehearsalFindings {
         if !self.unfit_defaults.is_empty() {
             message.push(format!("defaults do not work: {}", listed(&self.unfit_defaults)));
             action.push(
-                "Rows are copied with their values. Change these defaults, or have the application give the values, before the switchover."
+                "Change these defaults at the source. If the application always gives these columns a value, add DB_REHEARSAL to \
+                 `precheck.skip`: rows are copied with their values."
                     .to_owned(),
             );
         }
@@ -156,10 +158,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unfit_type_fails_and_an_unfit_default_warns() {
+    fn unfit_types_and_defaults_fail() {
         let mut findings = RehearsalFindings::default();
         findings.unfit_defaults.push("int DEFAULT 1".to_owned());
-        assert_eq!(findings.item().unwrap().status, PrecheckStatus::Warning);
+        assert_eq!(findings.item().unwrap().status, PrecheckStatus::Failed);
         findings.unfit_types.push("time".to_owned());
         let item = findings.item().unwrap();
         assert_eq!(

@@ -147,13 +147,13 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
             "CREATE TABLE shop2.keyed (v INT PRIMARY KEY) ENGINE=MyISAM",
         ];
         there.run_all(&existing).await.unwrap();
-        for (table, status) in [
-            ("keyless", PrecheckStatus::Failed),
-            ("keyed", PrecheckStatus::Warning),
-        ] {
+        for table in ["keyless", "keyed"] {
             let items = run(&s, &d, &plan(&[("n", table)], &[])).await;
             let named = |i: &&PrecheckItem| i.key == PrecheckKey::DbEngine && i.message.contains(table);
-            assert_eq!(items.iter().find(named).map(|i| i.status), Some(status));
+            assert_eq!(
+                items.iter().find(named).map(|i| i.status),
+                Some(PrecheckStatus::Failed)
+            );
         }
     }
     there

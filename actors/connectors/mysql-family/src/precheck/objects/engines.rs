@@ -42,9 +42,10 @@ pub(super) fn destination(tables: &[TableSchema], ledger: &mut PrecheckCollector
         );
     }
     if !keyed.is_empty() {
-        ledger.warning(
+        ledger.failed_skippable(
             KEY,
             PrecheckSide::Destination,
+            None,
             format!(
                 "changes of tables without transactions overwrite what is there, and may be lost if the server crashes: {}",
                 format_tables(&keyed)

@@ -11,8 +11,9 @@ const KEY: PrecheckKey = PrecheckKey::DbKeptRows;
 
 const FILTER_ADVICE: &str = "Make these keys plain indexes. Otherwise the project stops with OMS-APPLY-0002 when a row takes the value of \
                              one that `dml` has kept.";
-const IGNORE_ADVICE: &str = "Make sure that no row of the source has the same value as an existing row with another key. \
-                             While the import catches up, and in a repair, it would replace that row.";
+const IGNORE_ADVICE: &str = "While the import catches up, and in a repair, a row of the source replaces an existing row that has \
+                             the same value in such a key. Make these keys plain indexes, or add DB_KEPT_ROWS to `precheck.skip` \
+                             if no value can occur at both ends.";
 
 /// `None` unless the project leaves changes out, or keeps existing rows. `tables` are pairs of source and destination.
 pub(super) async fn item(
@@ -28,40 +29,40 @@ pub(super) async fn item(
         return None;
     }
 
-    let keys = match secondary_keys(destination, &names).await {
+    let keys = secondary_keys(destination, &names).await;
+    Some(evaluate(keys, ignores_existing_rows(spec)))
+}
+
+/// Existing rows are replaced silently, so the item fails for them. A row that `dml` has kept stops the project instead.
+fn evaluate(keys: Result<Vec<(TableName, String)>, Failure>, keeps_existing_rows: bool) -> PrecheckItem {
+    let side = PrecheckSide::Destination;
+    let keys = match keys {
         Ok(keys) => keys,
-        Err(failure) => {
-            return Some(PrecheckItem::unchecked(
-                KEY,
-                PrecheckSide::Destination,
-                &failure,
-                "",
-            ));
+        Err(failure) if keeps_existing_rows => {
+            return PrecheckItem::failed(KEY, side, &failure, failure.code().action()).skippable();
         }
+        Err(failure) => return PrecheckItem::unchecked(KEY, side, &failure, ""),
     };
-    let passed = PrecheckItem::passed(
-        KEY,
-        PrecheckSide::Destination,
-        "no existing table has a second unique key",
-    );
     if keys.is_empty() {
-        return Some(passed);
+        return PrecheckItem::passed(KEY, side, "no existing table has a second unique key");
     }
 
     let described: Vec<String> = keys
         .iter()
         .map(|(table, key)| format!("`{key}` of {table}"))
         .collect();
-    let has_filter = keys.iter().any(|(table, _)| filtered.contains(table));
-    Some(PrecheckItem {
-        status: PrecheckStatus::Warning,
-        message: format!(
-            "rows that only the destination has hold values of these unique keys: {}",
-            listed(&described)
-        ),
-        action: if has_filter { FILTER_ADVICE } else { IGNORE_ADVICE }.to_owned(),
-        ..passed
-    })
+    let message = format!(
+        "rows that only the destination has hold values of these unique keys: {}",
+        listed(&described)
+    );
+    if !keeps_existing_rows {
+        return PrecheckItem::warning(KEY, side, message, FILTER_ADVICE);
+    }
+
+    PrecheckItem {
+        status: PrecheckStatus::Failed,
+        ..PrecheckItem::warning(KEY, side, message, IGNORE_ADVICE).skippable()
+    }
 }
 
 /// The names of the unique keys that do not identify rows, of those tables that exist.
@@ -78,4 +79,22 @@ async fn secondary_keys(
         found.extend(others.map(|key| (table.name.clone(), key.name.clone())));
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_unique_key_fails_where_existing_rows_are_kept() {
+        let keys = vec![(TableName::new("shop", "users"), "email".to_owned())];
+
+        let item = evaluate(Ok(keys.clone()), true);
+        assert!(
+            item.status == PrecheckStatus::Failed && item.skippable,
+            "{item:?}"
+        );
+        assert_eq!(evaluate(Ok(keys), false).status, PrecheckStatus::Warning);
+        assert_eq!(evaluate(Ok(Vec::new()), true).status, PrecheckStatus::Passed);
+    }
 }

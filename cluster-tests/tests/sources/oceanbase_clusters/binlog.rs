@@ -391,7 +391,7 @@ async fn the_way_to_capture_is_probed_once_and_stays_long() {
     let item = prechecked(node, of("numbers"), "DB_BINLOG_SERVICE", Side::Source).await;
     assert_item(
         &item,
-        PrecheckStatus::Warning,
+        PrecheckStatus::Failed,
         &["`n` (BIGINT UNSIGNED)", "`wide`", "4.2"],
     );
     assert!(!item.message.contains("`narrow`"), "{item:?}");
@@ -402,7 +402,10 @@ async fn the_way_to_capture_is_probed_once_and_stays_long() {
         PrecheckStatus::Passed,
         &["binlog_ddl_convert_ignore_unsupported_ddl", "4.2"],
     );
-    // The damage that it warns of.
+    // The damage that it prevents.
+    project("numbers").wait_failed(node).await.unwrap();
+    shell.ok("project set numbers precheck.skip=DB_BINLOG_SERVICE");
+    project("numbers").resume(node).await.unwrap().unwrap();
     follows(&project("numbers"), node).await;
     let largest = format!("INSERT INTO odd.numbers (id, n) VALUES (1, {})", u64::MAX);
     application.query_drop(&largest).await.unwrap();

@@ -61,8 +61,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_BINLOG_SERVICE: {
     title: { en: "Columns in the Binlog Service", zh: "Binlog 服务支持的列" },
     advice: {
-      en: "Capture by polling, or leave out the tables with columns that the service cannot log correctly.",
-      zh: "请改用轮询捕获，或排除含有该服务无法正确记录的列的表。",
+      en: "Capture by polling, or leave out the tables with columns that the service cannot log correctly. Skip this check if your release of the service logs them correctly.",
+      zh: "请改用轮询捕获，或排除含有该服务无法正确记录的列的表。如果所用版本能够正确记录这些列，可跳过此项检查。",
     },
   },
   DB_CHANGEFEED: {

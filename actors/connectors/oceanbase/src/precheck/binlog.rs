@@ -6,7 +6,7 @@ use oms_core::{
 };
 use oms_mysql_family::connection::{Conn, Endpoint};
 
-use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
+use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables};
 use crate::{
     capture::{
         binlog::{missing_privileges, service},
@@ -35,7 +35,7 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
     Ok(vec![log, privilege, columns])
 }
 
-/// Reports the service's position, and warns if the account cannot read the DDL history that reveals dropped DDL.
+/// Reports the service's position, and fails if the account cannot read the DDL history that reveals dropped DDL.
 async fn log_item(conn: &mut Conn, converted: &BinlogPosition) -> PrecheckItem {
     let log = format!("every change is read from the Binlog Service, which is at {converted}");
     match redefinitions_since(conn, FAR_FUTURE, false).await {
@@ -44,14 +44,20 @@ async fn log_item(conn: &mut Conn, converted: &BinlogPosition) -> PrecheckItem {
             SOURCE,
             format!("{log}. {KEEP_DDL}; such a statement stops the project. {UPGRADE_ADVICE}"),
         ),
-        Err(failure) => warning(
-            LOG,
-            format!(
-                "{log}. {KEEP_DDL}, and that cannot be noticed: {}",
-                failure.text()
-            ),
-            &format!("GRANT SELECT ON oceanbase.* TO the account, or change that setting. {UPGRADE_ADVICE}"),
+        Err(failure) => unnoticed_ddl_item(&log, &failure),
+    }
+}
+
+fn unnoticed_ddl_item(log: &str, failure: &Failure) -> PrecheckItem {
+    let action = format!(
+        "Grant the account SELECT ON oceanbase.*, or change that setting and add DB_INCR_LOG to `precheck.skip`. {UPGRADE_ADVICE}"
+    );
+    PrecheckItem {
+        message: format!(
+            "{log}. {KEEP_DDL}, and that cannot be noticed: {}",
+            failure.text()
         ),
+        ..PrecheckItem::failed(LOG, SOURCE, failure, &action).skippable()
     }
 }
 
@@ -87,11 +93,15 @@ fn columns_item(tables: &[TableSchema]) -> PrecheckItem {
         listed(&damaged)
     );
     match item.status {
-        PrecheckStatus::Passed => warning(
-            SERVICE,
-            detail,
-            &format!("{UPGRADE_ADVICE} Otherwise {POLLING_ADVICE}."),
-        ),
+        PrecheckStatus::Passed => PrecheckItem {
+            status: PrecheckStatus::Failed,
+            message: detail,
+            action: format!(
+                "If the service is release 4.2 or later, add DB_BINLOG_SERVICE to `precheck.skip`. Otherwise upgrade it, or \
+                 {POLLING_ADVICE}."
+            ),
+            ..item.skippable()
+        },
         _ => PrecheckItem {
             message: format!("{}; {detail}", item.message),
             action: format!("{} {UPGRADE_ADVICE}", item.action),
@@ -189,5 +199,21 @@ fn out_of_row(column: &Column) -> Option<&'static str> {
         ColumnType::Json => Some("JSON"),
         ColumnType::Geometry { .. } => Some("geometry"),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_ddl_history_fails() {
+        let denied = Failure::new(codes::src::PRIVILEGE_MISSING, "SELECT is denied");
+
+        let item = unnoticed_ddl_item("", &denied);
+        assert!(
+            item.status == PrecheckStatus::Failed && item.skippable,
+            "{item:?}"
+        );
     }
 }

@@ -67,7 +67,7 @@ impl Cluster {
         let setup = [
             "CREATE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
             "CREATE TABLE mysql.tidb (variable_name VARCHAR(64) PRIMARY KEY, variable_value VARCHAR(64))",
-            "INSERT INTO mysql.tidb VALUES ('tikv_gc_life_time', '10m0s'), ('new_collation_enabled', 'False')",
+            "INSERT INTO mysql.tidb VALUES ('tikv_gc_life_time', '10m0s'), ('new_collation_enabled', 'True')",
             "USE shop",
             &format!("SET time_zone = '{ZONE}', sql_mode = '', system_versioning_alter_history = KEEP"),
         ];

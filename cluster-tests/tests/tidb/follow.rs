@@ -1,6 +1,7 @@
 //! Tests DDL replication from TiDB, and projects with a `start_position`.
 
-use oms_testbed::{Listener, ServerKind, ServerOptions};
+use oms_proto::v1::PrecheckStatus;
+use oms_testbed::{Listener, ProjectClient, ServerKind, ServerOptions};
 
 use super::{TidbFixture, bank::table, encoder::Format, spec, until};
 use crate::kafka::bed::committed;
@@ -26,11 +27,20 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up_long() {
     bed.tidb.commit(&["INSERT INTO items VALUES (1), (2)"]).await;
     let changefeed = bed.changefeed(Format::Open).await;
     bed.node.launch(spec("incremental: {ddl: follow}")).await.unwrap();
-    let to_kafka = "name: messages, destination: brokers, incremental: {ddl: follow}, kafka: {topic: out, partitions: 1}";
+    let to_kafka = "name: messages, destination: brokers, incremental: {ddl: follow}, kafka: {topic: out, partitions: 1}, \
+                    precheck: {skip: [DB_CHANGEFEED]}";
     bed.node.launch(spec(to_kafka)).await.unwrap();
     bed.verified().await;
     bed.omsnode("project watch messages --until monitoring --timeout 2m")
         .unwrap();
+
+    // Messages need old values, and the open protocol does not show whether it has them.
+    let messages = ProjectClient {
+        name: "messages".to_owned(),
+    };
+    let items = messages.precheck_items(&bed.node).await.unwrap();
+    let item = items.iter().find(|item| item.key == "DB_CHANGEFEED").unwrap();
+    assert_eq!(item.status(), PrecheckStatus::Skipped, "{item:?}");
 
     // TiDB takes a name in any case.
     let note = "`note` varchar(9) CHARACTER SET latin1 COLLATE latin1_bin DEFAULT 'n'";

@@ -109,6 +109,12 @@ async fn settings_and_prechecks_say_what_is_wrong() {
             .send(partition, &[Format::Open.mark(bed.tidb.now().await)])
             .await;
     }
+    let set_new_collations = |value: &str| {
+        format!(
+            "UPDATE mysql.tidb SET variable_value = '{value}' WHERE variable_name = 'new_collation_enabled'"
+        )
+    };
+    bed.tidb.run(&set_new_collations("False")).await;
     let items = refused(&bed, "silent").await;
     assert_item(
         &items,
@@ -118,7 +124,8 @@ async fn settings_and_prechecks_say_what_is_wrong() {
     );
     assert_item(&items, "DB_UK_INDEX", PrecheckStatus::Failed, "`heap`");
     assert_item(&items, "DB_GC_LIFE_TIME", PrecheckStatus::Warning, "10m0s");
-    assert_item(&items, "DB_CHARSET", PrecheckStatus::Warning, "`notes`");
+    assert_item(&items, "DB_CHARSET", PrecheckStatus::Failed, "`notes`");
+    bed.tidb.run(&set_new_collations("True")).await;
 
     let an_hour_ago = bed.tidb.now().await - (3_600_000 << 18);
     bed.topic.mark(Format::Open, an_hour_ago).await;

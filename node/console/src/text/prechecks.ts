@@ -68,15 +68,15 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_CHANGEFEED: {
     title: { en: "TiDB changefeed", zh: "TiDB 的 changefeed" },
     advice: {
-      en: "Run a changefeed in a supported protocol, and check that it sends resolved marks to every partition.",
-      zh: "请以受支持的协议运行 changefeed，并确认它向每个分区发送 resolved 标记。",
+      en: "Run a changefeed in a supported protocol, and check that it sends resolved marks to every partition. Row filters and messages need old values.",
+      zh: "请以受支持的协议运行 changefeed，并确认它向每个分区发送 resolved 标记。行过滤和消息需要旧值。",
     },
   },
   DB_CHARSET: {
     title: { en: "Character sets", zh: "字符集" },
     advice: {
-      en: "Map the character sets that the destination lacks to one that it has, such as utf8mb4.",
-      zh: "请将目标端没有的字符集映射为其支持的字符集，例如 utf8mb4。",
+      en: "Map the character sets that the destination lacks to one that it has, such as utf8mb4. If TiDB compares bytes, check that no keys differ only in case or trailing spaces.",
+      zh: "请将目标端没有的字符集映射为其支持的字符集，例如 utf8mb4。如果 TiDB 按字节比较，请确认没有仅大小写或尾部空格不同的键。",
     },
   },
   DB_COLUMN_COUNT: {

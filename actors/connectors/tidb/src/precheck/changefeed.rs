@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, codes};
 use oms_kafka::TopicMessage;
 
-use super::{SIDE, warning};
+use super::{SIDE, skippable_failure};
 use crate::{
     capture::{
         changefeed::{self, Changefeed, blocking},
@@ -72,12 +72,13 @@ pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, n
         marks.len()
     );
     match protocol == Some(Protocol::Open) && !plan.needs_old_rows.is_empty() {
-        true => warning(
+        true => skippable_failure(
             KEY,
             format!(
                 "{message}; row filters and messages need old values, which the open protocol may leave out"
             ),
-            "Make sure that enable-old-value and output-old-value are on: without them an update is taken for an insert.",
+            "Without them an update is taken for an insert. Use protocol=canal-json with enable-tidb-extension=true. Or make sure \
+             that neither enable-old-value nor output-old-value is off, and add DB_CHANGEFEED to `precheck.skip`.",
         ),
         false => PrecheckItem::passed(KEY, SIDE, message),
     }

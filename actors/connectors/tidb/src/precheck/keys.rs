@@ -1,9 +1,9 @@
-//! Checks that every table has a usable key, and warns if the cluster compares text keys by their bytes.
+//! Checks that every table has a usable key, and that the cluster does not compare text keys by their bytes.
 
 use oms_core::{Failure, PrecheckItem, PrecheckKey, TableSchema, codes, listed};
 use oms_mysql_family::connection::Conn;
 
-use super::{SIDE, setting, warning};
+use super::{SIDE, setting, skippable_failure};
 
 /// TiCDC leaves out tables without a key; where it is forced to send them, replays cannot be distinguished from equal rows.
 pub(super) fn check_usable_keys(tables: &[TableSchema]) -> Option<PrecheckItem> {
@@ -44,7 +44,7 @@ pub(super) async fn collations(
         "{what}; keys that differ only in case or trailing spaces would be one key at the destination: {}",
         listed(&names)
     );
-    let action =
-        "Make sure that there are no such keys, or create these tables with a NO PAD binary collation.";
-    Ok(Some(warning(PrecheckKey::DbCharset, message, action)))
+    let action = "Make sure that there are no such keys, or create these tables at the destination with a NO PAD binary collation. \
+         Then add DB_CHARSET to `precheck.skip`.";
+    Ok(Some(skippable_failure(PrecheckKey::DbCharset, message, action)))
 }

@@ -50,7 +50,10 @@ async fn own_items(
     let mut conn = open(endpoint).await?;
     let tables = readable(&mut conn, plan).await?;
     let mut items = vec![gc::item(&mut conn, plan, &tables).await?];
-    items.extend(keys::collations(&mut conn, &tables).await?);
+    // The keys of messages are compared by their bytes too.
+    if !plan.needs_old_rows.for_messages {
+        items.extend(keys::collations(&mut conn, &tables).await?);
+    }
     if plan.steps.incr {
         items.extend(keys::check_usable_keys(&tables));
         items.push(changefeed::item(changefeed, plan, tso::current(&mut conn).await?).await);
@@ -88,4 +91,11 @@ async fn setting(conn: &mut Conn, name: &'static str) -> Result<Option<String>, 
 
 fn warning(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
     PrecheckItem::warning(key, SIDE, message, action)
+}
+
+fn skippable_failure(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
+    PrecheckItem {
+        status: PrecheckStatus::Failed,
+        ..warning(key, message, action).skippable()
+    }
 }

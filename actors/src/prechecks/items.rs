@@ -188,6 +188,9 @@ async fn check_once(
             }
         }
     }
+    if spec.hbase.as_ref().is_some_and(|options| options.drop_cell_tags) {
+        items.retain(|item| item.code != Some(codes::hbase::CELL_TAGS));
+    }
     for item in items.iter_mut().filter(|_| applies_partial_rows(spec)) {
         if item.code == Some(codes::src::ROW_IMAGE) && item.status == PrecheckStatus::Failed {
             item.status = PrecheckStatus::Warning;

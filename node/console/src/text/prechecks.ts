@@ -384,8 +384,8 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   HBASE_FAMILY_OPTIONS: {
     title: { en: "HBase table options", zh: "HBase 表选项" },
     advice: {
-      en: "Do not skip the WAL for these tables. If a column family has a TTL, turn on enable_kv_ttl at the destination.",
-      zh: "请勿对这些表跳过 WAL。如果列族设有 TTL，请在目标端开启 enable_kv_ttl。",
+      en: "Do not skip the WAL for these tables. If a column family has a TTL, turn on enable_kv_ttl at the destination. Visibility labels do not move; accept that with hbase.drop_cell_tags.",
+      zh: "请勿对这些表跳过 WAL。如果列族设有 TTL，请在目标端开启 enable_kv_ttl。可见性标签不会迁移；如可接受，请设置 hbase.drop_cell_tags。",
     },
   },
   HBASE_REPLICATION_SCOPE: {

@@ -4,7 +4,9 @@ pub(crate) mod destination_precheck;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_core::{
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, codes, listed,
+};
 
 use crate::{
     connection::{
@@ -15,6 +17,8 @@ use crate::{
 };
 
 const SIDE: PrecheckSide = PrecheckSide::Source;
+/// The table that HBase creates when visibility labels are turned on.
+const LABELS_TABLE: &str = "hbase:labels";
 
 /// The items, and the families that were found.
 pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<PrecheckItem>, Vec<Family>) {
@@ -58,6 +62,9 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
         format!("column families: {}", families.len()),
     ));
     items.push(readable(&cluster, &families).await);
+    if plan.steps.full {
+        items.extend(visibility_labels(cluster.has_table(LABELS_TABLE).await));
+    }
     if plan.steps.incr {
         // From 2.0 on replication cannot be turned off.
         if status.major_version() < 2 {
@@ -104,6 +111,27 @@ async fn readable(cluster: &Arc<Cluster>, families: &[Family]) -> PrecheckItem {
         scan.close().await;
     }
     PrecheckItem::passed(KEY, SIDE, "every family can be scanned")
+}
+
+/// Fails if cells may have labels. Scans do not show them, so full import could not stop at one.
+fn visibility_labels(has_labels_table: Result<bool, Failure>) -> Option<PrecheckItem> {
+    const KEY: PrecheckKey = PrecheckKey::HbaseFamilyOptions;
+    let item = match has_labels_table {
+        Ok(false) => return None,
+        Ok(true) => PrecheckItem {
+            code: Some(codes::hbase::CELL_TAGS),
+            ..failed_item(
+                KEY,
+                format!(
+                    "the cluster has visibility labels ({LABELS_TABLE}), and every reader would see the imported cells"
+                ),
+                "Make sure that omsnode's user has every label, or it misses cells. If they may move without their labels, run \
+                 `omsnode project set PROJECT hbase.drop_cell_tags=true` and resume.",
+            )
+        },
+        Err(failure) => PrecheckItem::failed(KEY, SIDE, &failure, failure.code().action()),
+    };
+    Some(item.skippable())
 }
 
 async fn replication(cluster: &Cluster) -> PrecheckItem {
@@ -169,4 +197,19 @@ fn check_wal_durability(families: &[Family]) -> PrecheckItem {
     let message = format!("DURABILITY is SKIP_WAL for {}", listed(&Vec::from_iter(tables)));
     let action = "In HBase's shell: alter 'TABLE', DURABILITY => 'SYNC_WAL'";
     failed_item(KEY, message, action).skippable()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_that_is_known_to_have_no_labels_passes() {
+        let status = |answer| visibility_labels(answer).map(|item| item.status);
+        let no_answer = Failure::new(codes::src::UNREACHABLE, "no answer");
+
+        assert_eq!(status(Ok(false)), None);
+        assert_eq!(status(Ok(true)), Some(PrecheckStatus::Failed));
+        assert_eq!(status(Err(no_answer)), Some(PrecheckStatus::Failed));
+    }
 }

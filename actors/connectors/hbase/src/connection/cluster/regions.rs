@@ -51,6 +51,11 @@ impl Cluster {
             .ok_or_else(|| Failure::new(codes::src::TRANSIENT, "hbase:meta has no region for a row"))
     }
 
+    /// Whether a table exists. Every user may read `hbase:meta`, whereas the master hides system tables.
+    pub(crate) async fn has_table(&self, table: &str) -> Result<bool, Failure> {
+        Ok(!self.regions_of(table).await?.is_empty())
+    }
+
     /// A table's regions, ordered by start row.
     pub(super) async fn regions_of(&self, table: &str) -> Result<Arc<[Region]>, Failure> {
         if let Some(known) = self.regions.lock().get(table) {

@@ -42,7 +42,7 @@ fn no_shape_is_untried_at_a_release() {
     let untried = list("untried");
     let waiting: Vec<&str> = shapes(&untried).collect();
     assert!(
-        newest.contains("unreleased") || waiting.is_empty(),
+        newest.to_lowercase().contains("unreleased") || waiting.is_empty(),
         "run the suite at CE 4.2.1 for {waiting:#?}"
     );
 }

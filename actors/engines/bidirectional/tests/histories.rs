@@ -1,6 +1,6 @@
 //! Random histories with late links, deadlocks, kills, wrong clocks and a forced removal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_bidirectional::SiteState;
 use oms_core::{Capabilities, ConflictCause, ConflictRule, ConflictRules, LostRow};
@@ -11,7 +11,8 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use crate::model::{
     Algorithm, BatchEnd, Group, by_column,
     database::{
-        COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, LIKES, NOTES, POSTS, REPLIES, Site, USERS, schemas, values,
+        COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, LIKES, NOTES, POSTS, REPLIES, Rows, Site, USERS, schemas,
+        values,
     },
     oracle::{KEYS, Oracle, Violation},
     warrants::Warrants,
@@ -65,6 +66,8 @@ struct History {
     late: usize,
     /// The last step has let all links catch up.
     is_settled: bool,
+    /// The source and destination of the link that the last step chose.
+    last_link: (usize, usize),
 }
 
 impl History {
@@ -101,6 +104,7 @@ impl History {
             rule,
             late: 0,
             is_settled: false,
+            last_link: (0, 0),
         }
     }
 
@@ -111,7 +115,8 @@ impl History {
             group, random, late, ..
         } = self;
         let (sites, chosen) = (group.sites.len(), random.random_range(0..group.links.len()));
-        let link = group.links.values_mut().nth(chosen).unwrap();
+        let (ends, link) = group.links.iter_mut().nth(chosen).unwrap();
+        self.last_link = *ends;
         match random.random_range(0..200) {
             0 if sites > 2 => group.remove(sites - 1),
             1..4 => {
@@ -340,8 +345,49 @@ fn constrained_writes(random: &mut StdRng, site: &Site, now: i64) -> Vec<(u32, i
     writes
 }
 
+/// What happened in a history, step by step.
+#[derive(Default)]
+struct Trace {
+    lines: Vec<String>,
+    /// By site: its rows, the length of its log and the number of its conflicts after the last step.
+    known: BTreeMap<usize, (Rows, usize, usize)>,
+}
+
+impl Trace {
+    /// Notes a step, with its effects at each site.
+    fn note(&mut self, group: &Group, step: &str) {
+        for site in &group.sites {
+            let database = site.lock();
+            let (rows, logged, recorded) = self.known.entry(site.id).or_default();
+            if *logged == database.log.len() {
+                continue;
+            }
+
+            let keys: BTreeSet<_> = rows.0.keys().chain(database.rows.0.keys()).collect();
+            let changes = keys.into_iter().map(|key| (key, database.rows.0.get(key)));
+            let changes: Vec<_> = changes.filter(|(key, row)| rows.0.get(*key) != *row).collect();
+            let describe = |lost: &LostRow| (lost.table, values(&lost.key), lost.cause, lost.source_won);
+            let conflicts: Vec<_> = database.conflicts[*recorded..].iter().map(describe).collect();
+            let line = format!(
+                "{step}: site {} has {changes:?}, and records {conflicts:?}",
+                site.id
+            );
+            self.lines.push(line);
+
+            *rows = database.rows.clone();
+            *logged = database.log.len();
+            *recorded = database.conflicts.len();
+        }
+    }
+}
+
 /// Describes what breaks the fifth or sixth guarantee in a history of deletes, references and unique values.
-async fn check_constrained_history(seed: u64, options: Options, algorithm: Algorithm) -> Result<(), String> {
+async fn check_constrained_history(
+    seed: u64,
+    options: Options,
+    algorithm: Algorithm,
+    mut trace: Option<&mut Trace>,
+) -> Result<(), String> {
     let mut history = History::new(seed, options, algorithm).await;
     for id in 0..3 {
         let rows = [USERS, POSTS, LIKES, INVOICES].map(|table| (table, id, Some([id, 0])));
@@ -352,14 +398,28 @@ async fn check_constrained_history(seed: u64, options: Options, algorithm: Algor
     let rows_at = |site: &Site| site.lock().rows.clone();
     let mut warrants = Warrants::new(rows_at(&history.group.sites[0]));
     for now in 0..=STEPS {
+        let mut written_at = None;
         if now == STEPS {
             history.group.settle().await;
             history.is_settled = true;
         } else if let Some((site, time)) = history.step(now).await {
             warrants.write(&site, time, &constrained_writes(&mut history.random, &site, now));
+            written_at = Some(time);
         }
 
         let group = &history.group;
+        if let Some(trace) = &mut trace {
+            let step = match written_at {
+                Some(time) => format!("write at time {time}"),
+                None if history.is_settled => "all links".to_owned(),
+                None => format!("link {:?}", history.last_link),
+            };
+            trace.note(
+                group,
+                &format!("step {now} of {} sites, {step}", group.sites.len()),
+            );
+        }
+
         warrants
             .check_deletes(group)
             .map_err(|fault| format!("{fault} in step {now}"))?;
@@ -406,8 +466,17 @@ fn differences_are_suspected(group: &Group) -> bool {
 async fn deletes_have_warrants(algorithm: Algorithm) {
     let mut failed = Vec::new();
     for (seed, options) in cases() {
-        let fault = check_constrained_history(seed, options, algorithm).await.err();
-        failed.extend(fault.map(|fault| format!("seed {seed}, {options:?}: {fault}")));
+        if check_constrained_history(seed, options, algorithm, None)
+            .await
+            .is_err()
+        {
+            let mut trace = Trace::default();
+            let fault = check_constrained_history(seed, options, algorithm, Some(&mut trace)).await;
+            failed.push(format!(
+                "seed {seed}, {options:?}: {fault:?}\n{}",
+                trace.lines.join("\n")
+            ));
+        }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }

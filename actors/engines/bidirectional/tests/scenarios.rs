@@ -132,6 +132,22 @@ async fn conflicts_are_decided_after_a_restore() {
 }
 
 #[tokio::test]
+async fn a_move_that_crosses_an_update_and_a_cascade_has_its_table_verified() {
+    let mut group = group(by_column(ConflictRule::LastWriter)).await;
+    group.sites[0].write(0, &[(USERS, 2, Some([2, 0]))]);
+    group.settle().await;
+
+    group.sites[0].write(1, &[(POSTS, 1, Some([2, 0]))]);
+    group.sites[1].write(2, &[(POSTS, 1, Some([1, 7]))]);
+    group.sites[1].write(3, &[(USERS, 1, None)]);
+    group.settle().await;
+
+    let state = SiteState::decode(&group.sites[1].lock().state[1..]).unwrap();
+    let posts = TableName::new("d", "posts");
+    assert!(state.suspects.iter().any(|suspect| suspect.covers(&posts)));
+}
+
+#[tokio::test]
 async fn a_reference_refuses_a_crossing_delete_and_its_cascade() {
     let mut group = group(ConflictRule::LastWriter).await;
     group.sites[1].write(1, &[(REPLIES, 1, Some([1, 0]))]);

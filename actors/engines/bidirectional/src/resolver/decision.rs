@@ -278,6 +278,12 @@ impl Resolver {
         if row.is_none() && write.kind() == ChangeKind::Update && outcome == Outcome::Replace || is_moved {
             self.note_revival(met)?;
         }
+
+        // A cascade has taken the row here, after an update of other columns. Sites that have merged both keep it under its new parent.
+        let was_cascaded = row.is_none() && met.versions.row.last().is_some_and(|last| last.has_row);
+        if table.is_by_column && is_moved && was_cascaded && outcome == Outcome::Keep {
+            self.suspect(met.change.table);
+        }
         Ok(outcome)
     }
 

@@ -9,9 +9,10 @@ use std::{
 use oms_actors::{Clock, SystemClock};
 use oms_core::{ErrorCode, Failure, codes};
 use oms_meta::{
-    FollowerProgress, MIN_RUNNING_LEVEL, MetaCommand, MetaState, RaftMembers, command_of, level_of,
+    FollowerProgress, MIN_RUNNING_LEVEL, MetaCommand, MetaState, RaftMembers, adds_source_filter, command_of,
+    level_of,
 };
-use oms_proto::{meta::Reply, v1::NodeState};
+use oms_proto::{Feature, meta::Reply, v1::NodeState};
 use oms_raft::{
     HandoverGuard, NodeInfo, RaftError, RaftHandle, RaftMetrics, RaftStatus, RestoreError, StateMachine,
 };
@@ -79,6 +80,10 @@ impl Metadata {
     /// A refusal of the state machine with its own code; `OMS-API-0009` when no leader can be reached,
     /// `OMS-CLUSTER-0020` for what a node of the cluster would not understand: that never reaches the log.
     pub(crate) async fn propose(&self, body: MetaCommand) -> Result<u64, Failure> {
+        if adds_source_filter(&body) {
+            let checked = self.check_level(Feature::SafeDefaults.level()).await;
+            checked.map_err(|failure| failure.context("a row filter without `filter_rules: oms`"))?;
+        }
         self.check_level(level_to_propose(&body)).await?;
         let applied = self
             .raft
@@ -291,6 +296,30 @@ mod tests {
             level_to_propose(&MetaCommand::StartSwitchover(Default::default())),
             11
         );
+    }
+
+    #[test]
+    fn only_a_new_filter_under_the_rules_of_the_source_waits_for_all_nodes() {
+        let create = |table: &str| {
+            let spec = format!(r#"{{"databases": [{{"name": "d", "tables": [{table}]}}]}}"#);
+            let record = ProjectRecord {
+                public: Some(Project {
+                    spec: Some(serde_json::from_str(&spec).unwrap()),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            MetaCommand::CreateProject(oms_proto::meta::CreateProject { record: Some(record) })
+        };
+
+        assert!(adds_source_filter(&create(
+            r#"{"name": "t", "filter": "id > 1"}"#
+        )));
+        assert!(!adds_source_filter(&create(r#"{"name": "t"}"#)));
+
+        let of_oms = create(r#"{"name": "t", "filter": "id > 1", "filter_rules": "oms"}"#);
+        assert!(!adds_source_filter(&of_oms));
+        assert_eq!(level_to_propose(&of_oms), MIN_RUNNING_LEVEL);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use oms_proto::{
     meta::{DataSourceRecord, GroupRecord, ProjectRecord, command::Body},
-    v1::{Connection, GroupSpec, ProjectSpec, TableSelection},
+    v1::{Connection, FilterRules, GroupSpec, ProjectSpec, TableSelection},
 };
 
 use crate::MetaCommand;
@@ -41,8 +41,40 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
             .any(is_filtered)
 }
 
+/// Whether a command brings a row filter under the source's rules, which an older node would evaluate under OMS's.
+///
+/// This is not part of [`level_of`], because stored entries have such filters, and must replay.
+pub fn adds_source_filter(body: &MetaCommand) -> bool {
+    let record = match body {
+        Body::CreateProject(command) => command.record.as_ref(),
+        Body::AddObjects(command) => command.sub_project.as_ref(),
+        _ => None,
+    };
+    let spec = record.and_then(|record| record.public.as_ref()?.spec.as_ref());
+
+    spec.iter()
+        .flat_map(|spec| &spec.databases)
+        .flat_map(|database| &database.tables)
+        .any(|table| !table.filter.is_empty() && table.filter_rules() != FilterRules::Oms)
+}
+
+/// The spec as an older node reads `filter_rules: oms`: it drops the field, and has those rules.
+pub(crate) fn unname_oms_rules(spec: &mut ProjectSpec) {
+    let tables = spec
+        .databases
+        .iter_mut()
+        .flat_map(|database| &mut database.tables);
+    for table in tables.filter(|table| table.filter_rules() == FilterRules::Oms) {
+        table.set_filter_rules(FilterRules::Unspecified);
+    }
+}
+
 fn of_spec(spec: Option<&ProjectSpec>) -> u32 {
-    spec.map_or(BASE, ProjectSpec::feature_level)
+    let Some(mut spec) = spec.cloned() else {
+        return BASE;
+    };
+    unname_oms_rules(&mut spec);
+    spec.feature_level()
 }
 
 fn of_project(record: Option<&ProjectRecord>) -> u32 {

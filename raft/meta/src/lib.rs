@@ -29,7 +29,7 @@ pub use data_source::capabilities::capabilities_of;
 pub use group::programs::LISTED_PROGRAMS;
 pub use group::topology::{AntiEntropyObstacle, Topology};
 pub use group::{GroupMove, LinkEnds, donor_of, group_id, group_name, sites_in};
-pub use level::{FEATURE_LEVEL, MIN_RUNNING_LEVEL, chooses_rows_or_columns, level_of};
+pub use level::{FEATURE_LEVEL, MIN_RUNNING_LEVEL, adds_source_filter, chooses_rows_or_columns, level_of};
 pub use operations::{
     AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, VisibilityScope, operation,
 };

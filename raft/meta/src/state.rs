@@ -113,6 +113,8 @@ impl MetaState {
                 format!("this needs feature level {needed}; all nodes together have {level}"),
             );
         }
+        let unnamed = self.without_former_defaults(body);
+        let body = unnamed.as_ref().unwrap_or(body);
         self.protect_links(body)?;
 
         let object_version = self.dispatch(command.now_ms, body)?;

@@ -9,7 +9,7 @@ use oms_proto::{
     v1::{ConflictGranularity, ConflictOptions, FilterRules, GroupSpec, ProjectSpec, TableSelection},
 };
 
-use crate::MetaState;
+use crate::{MetaCommand, MetaState, level::unname_oms_rules};
 
 impl MetaState {
     /// The state as it will be at level 12, or `None` if it has that level.
@@ -23,6 +23,27 @@ impl MetaState {
         let mut state = self.clone();
         state.name_former_defaults();
         Some(state)
+    }
+
+    /// The command as the older nodes read it, so that all nodes store the same. `None` at level 12, and if it has no spec.
+    pub(crate) fn without_former_defaults(&self, body: &MetaCommand) -> Option<MetaCommand> {
+        let has_spec = matches!(
+            body,
+            MetaCommand::CreateProject(_) | MetaCommand::AddObjects(_) | MetaCommand::SetProject(_)
+        );
+        if !has_spec || self.supports(Feature::SafeDefaults) {
+            return None;
+        }
+
+        let mut body = body.clone();
+        let spec = match &mut body {
+            MetaCommand::CreateProject(command) => command.record.as_mut()?.public.as_mut()?.spec.as_mut(),
+            MetaCommand::AddObjects(command) => command.sub_project.as_mut()?.public.as_mut()?.spec.as_mut(),
+            MetaCommand::SetProject(command) => command.spec.as_mut(),
+            _ => None,
+        };
+        unname_oms_rules(spec?);
+        Some(body)
     }
 
     pub(super) fn name_former_defaults(&mut self) {
@@ -201,6 +222,38 @@ mod tests {
             };
             assert_eq!([named("p"), named("r")], [(false, false), expected]);
         }
+    }
+
+    #[test]
+    fn the_rules_of_oms_can_be_named_beside_an_older_node() {
+        let with_rules = |rules: FilterRules| {
+            let mut spec = ProjectSpec::default();
+            spec.databases.push(oms_proto::v1::DatabaseSelection {
+                tables: vec![TableSelection {
+                    filter: "id > 1".to_owned(),
+                    filter_rules: rules as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            });
+            spec
+        };
+        let set = |rules| {
+            MetaCommand::SetProject(oms_proto::meta::SetProject {
+                id: "p".to_owned(),
+                spec: Some(with_rules(rules)),
+                ..Default::default()
+            })
+        };
+        assert_eq!(crate::level_of(&set(FilterRules::Oms)), 1);
+        assert_eq!(crate::level_of(&set(FilterRules::Source)), 12);
+
+        let mixed = stored(11, with_rules(FilterRules::Unspecified));
+        let applied = mixed.without_former_defaults(&set(FilterRules::Oms));
+        assert_eq!(applied, Some(set(FilterRules::Unspecified)));
+
+        let upgraded = stored(12, with_rules(FilterRules::Oms));
+        assert_eq!(upgraded.without_former_defaults(&set(FilterRules::Oms)), None);
     }
 
     #[test]

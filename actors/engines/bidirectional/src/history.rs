@@ -132,6 +132,8 @@ pub(crate) struct History {
     pub(crate) stable: VersionVector,
     /// The keys of rows that were decided without a local write that mattered.
     pub(crate) races: Races,
+    /// By [`SiteTable::identity`]: the latest transactions that have deleted a row.
+    deletes: BTreeMap<String, VersionVector>,
 }
 
 impl History {
@@ -149,6 +151,7 @@ impl History {
             added: VersionVector::default(),
             stable: VersionVector::default(),
             races: BTreeMap::new(),
+            deletes: BTreeMap::new(),
         }
     }
 
@@ -161,6 +164,12 @@ impl History {
 
     pub(crate) fn versions(&self, row: RowId) -> Result<RowVersions, Failure> {
         Ok(self.records.first(row)?.unwrap_or_default())
+    }
+
+    /// Whether the table may have lost a row by a delete that this transaction had not seen.
+    pub(crate) fn has_unseen_delete(&self, table: &SiteTable, stamp: &Stamp) -> bool {
+        let deletes = self.deletes.get(&table.identity);
+        deletes.is_some_and(|deletes| !stamp.has_seen_all(deletes))
     }
 
     /// Adds a change that was decided already.
@@ -194,6 +203,11 @@ impl History {
         arrival: Arrival<'_>,
         durability: Durability,
     ) -> Result<(RowVersions, Defeat), Failure> {
+        if write.after.is_none() {
+            let deletes = self.deletes.entry(table.identity.clone()).or_default();
+            deletes.add(stamp.dot);
+        }
+
         let earlier = self.versions(write.id)?;
         let version = Version::new(table, stamp, write.after);
         if version.is_application() {

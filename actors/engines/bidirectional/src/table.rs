@@ -27,7 +27,8 @@ pub struct SiteTable {
     pub(crate) layout: Bytes,
     /// The checksum of `layout`.
     pub(crate) layout_id: u64,
-    identity: String,
+    /// The table's name in row ids, which is the same for all links to a site.
+    pub(crate) identity: String,
     pub(crate) key: Option<Vec<usize>>,
     /// The columns that links write.
     written: Vec<usize>,

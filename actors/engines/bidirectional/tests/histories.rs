@@ -298,14 +298,22 @@ async fn they_converge_with_delayed_logs() {
     constrained_tables_converge(Algorithm::DelayedVersions).await;
 }
 
-/// Describes an orphan that is not recorded, or that neither a unique value nor a foreign key without an action explains.
+/// Describes an orphan that is not recorded, or that no unique value, foreign key without an action or removed site explains.
 fn check_orphans(group: &Group) -> Result<(), String> {
     let sites = group.sites.iter().chain(&group.removed);
     let conflicts: Vec<_> = sites.flat_map(|site| site.lock().conflicts.clone()).collect();
     let key_of = |conflict: &LostRow| (conflict.table, values(&conflict.key)[0]);
     let kept: BTreeSet<(u32, i64)> = conflicts
         .iter()
-        .filter(|lost| lost.is_kept_orphan())
+        .filter(|lost| lost.is_kept_orphan() && lost.losing_site.is_none())
+        .map(key_of)
+        .collect();
+
+    // A record that names a site counts only if that site was removed before it could settle the orphan.
+    let has_left = |loser| group.removed.iter().any(|site| site.id as u64 == loser);
+    let abandoned: BTreeSet<(u32, i64)> = conflicts
+        .iter()
+        .filter(|lost| lost.is_kept_orphan() && lost.losing_site.is_some_and(has_left))
         .map(key_of)
         .collect();
     let has_evicted = |user| {
@@ -315,7 +323,7 @@ fn check_orphans(group: &Group) -> Result<(), String> {
     };
 
     let rows = group.sites[0].lock().rows.clone();
-    for orphan in rows.orphans() {
+    for &orphan in rows.orphans().difference(&abandoned) {
         if !kept.contains(&orphan) {
             return Err(format!("the orphan {orphan:?} is not recorded"));
         }
@@ -463,19 +471,11 @@ fn differences_are_suspected(group: &Group) -> bool {
     })
 }
 
-/// A history that meets a known limit. A child crosses its parent's delete, and the child's site, which alone would bring the
-/// parent back, is removed by force before the delete arrives there. The orphan then stays without a record.
-const FORCED_REMOVAL_ORPHAN: (u64, Options, &str) = (
-    (1 << 32) + 2,
-    Options::Defaults,
-    "the orphan (6, 0) is not recorded",
-);
-
 async fn deletes_have_warrants(algorithm: Algorithm) {
     let mut failed = Vec::new();
     for (seed, options) in cases() {
         let checked = check_constrained_history(seed, options, algorithm, None).await;
-        if checked.is_err_and(|fault| (seed, options, fault.as_str()) != FORCED_REMOVAL_ORPHAN) {
+        if checked.is_err() {
             let mut trace = Trace::default();
             let fault = check_constrained_history(seed, options, algorithm, Some(&mut trace)).await;
             failed.push(format!(

@@ -148,6 +148,24 @@ async fn a_move_that_crosses_an_update_and_a_cascade_has_its_table_verified() {
 }
 
 #[tokio::test]
+async fn a_child_that_crosses_its_parents_delete_is_recorded_if_its_site_is_removed() {
+    for child in [INVOICES, LIKES] {
+        let mut group = group(by_column(ConflictRule::LastWriter)).await;
+        group.sites[0].write(1, &[(USERS, 1, None)]);
+        group.sites[2].write(2, &[(child, 5, Some([1, 0]))]);
+        group.deliver(2, 0).await;
+        assert_eq!(group.conflicts(), []);
+
+        group.remove(2);
+        group.settle().await;
+        let conflicts = group.sites[0].lock().conflicts.clone();
+        let orphans = conflicts.iter().filter(|lost| lost.is_kept_orphan());
+        let orphans: Vec<_> = orphans.map(|lost| (lost.table, lost.losing_site)).collect();
+        assert_eq!(orphans, [(child, Some(2))]);
+    }
+}
+
+#[tokio::test]
 async fn a_reference_refuses_a_crossing_delete_and_its_cascade() {
     let mut group = group(ConflictRule::LastWriter).await;
     group.sites[1].write(1, &[(REPLIES, 1, Some([1, 0]))]);

@@ -98,7 +98,9 @@ impl ProjectApi {
                 return Ok(answer);
             }
             let conflict = decoded(&record)?;
-            if state.group(&r.project).is_some() && !oms_actors::owns_conflict(&state, list.link, &conflict) {
+            // An orphan that its own site still has to settle is no conflict yet, in any kind of project.
+            let is_listed_once = state.group(&r.project).is_some() || conflict.is_kept_orphan();
+            if is_listed_once && !oms_actors::owns_conflict(&state, list.link, &conflict) {
                 continue;
             }
             bytes += record.content.len();
@@ -148,7 +150,12 @@ impl ProjectApi {
         let mut known = HashSet::new();
         for mut list in self.conflict_lists(&state, &r.project, 0)? {
             while let Some(record) = list.pop().await? {
-                let parent = decoded(&record)?.missing_parent.filter(is_named);
+                let conflict = decoded(&record)?;
+                if !oms_actors::owns_conflict(&state, list.link, &conflict) {
+                    continue;
+                }
+
+                let parent = conflict.missing_parent.filter(is_named);
                 let Some(parent) = parent.filter(|parent| known.insert(parent.clone())) else {
                     continue;
                 };

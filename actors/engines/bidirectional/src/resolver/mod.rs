@@ -5,6 +5,7 @@ mod corrections;
 mod decision;
 mod foreign_keys;
 mod keyless;
+mod late_children;
 mod locking;
 mod orphans;
 mod refusals;
@@ -28,6 +29,7 @@ pub(crate) use self::corrections::{BATCH_ROWS, read_corrections};
 use self::{
     corrections::DueCorrections,
     foreign_keys::{PAGE_ROWS, ParentChange},
+    late_children::LateChildren,
     restated::RestatedChildren,
     taken_rows::TakenRows,
     undo::{Children, PendingLosses, UndoneChange},
@@ -108,6 +110,7 @@ pub(crate) struct Resolver {
     removed_parents: Vec<ParentChange>,
     /// The rows of corrections whose own site may have had an orphan.
     restated_children: RestatedChildren,
+    late_children: LateChildren,
     /// `None` without a history, which undoes nothing.
     taken: Option<TakenRows>,
     /// The deletes that have lost in the last source transaction, and the changes whose children are due.
@@ -171,6 +174,7 @@ impl Resolver {
             cascading: Vec::new(),
             removed_parents: Vec::new(),
             restated_children: BTreeMap::new(),
+            late_children: BTreeMap::new(),
             lost_deletes: Vec::new(),
             undone: Vec::new(),
             revived: Vec::new(),
@@ -201,6 +205,7 @@ impl Resolver {
                 if stamp.kind == WriteKind::Application {
                     self.record_dropped_values(change)?;
                 }
+                self.note_late_child(stamp, change);
 
                 let table = &tables[change.table];
                 if table.key.is_none() {
@@ -230,6 +235,7 @@ impl Resolver {
         if self.has_many_removed_parents() {
             self.settle_orphans().await?;
         }
+        Box::pin(self.record_late_children()).await?;
         self.end_part().await
     }
 

@@ -244,7 +244,8 @@ impl Resolver {
         }
     }
 
-    pub(super) fn keep_orphan(&mut self, key: &ForeignKey, row: Row, winner: Option<Row>) {
+    pub(super) fn keep_orphan(&mut self, key: &ForeignKey, row: Row, winner: Option<Row>) -> &mut LostRow {
+        let at = self.losses.len();
         self.losses.push(LostRow {
             table: key.child,
             key: row.clone(),
@@ -261,6 +262,7 @@ impl Resolver {
                 winner,
             }),
         });
+        &mut self.losses[at]
     }
 
     /// Fails if the table's rule is to stop.

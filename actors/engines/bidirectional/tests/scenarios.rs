@@ -132,7 +132,7 @@ async fn conflicts_are_decided_after_a_restore() {
 }
 
 #[tokio::test]
-async fn a_move_that_crosses_an_update_and_a_cascade_has_its_table_verified() {
+async fn a_move_that_crosses_an_update_and_a_cascade_keeps_both_writes() {
     let mut group = group(by_column(ConflictRule::LastWriter)).await;
     group.sites[0].write(0, &[(USERS, 2, Some([2, 0]))]);
     group.settle().await;
@@ -142,9 +142,9 @@ async fn a_move_that_crosses_an_update_and_a_cascade_has_its_table_verified() {
     group.sites[1].write(3, &[(USERS, 1, None)]);
     group.settle().await;
 
-    let state = SiteState::decode(&group.sites[1].lock().state[1..]).unwrap();
-    let posts = TableName::new("d", "posts");
-    assert!(state.suspects.iter().any(|suspect| suspect.covers(&posts)));
+    for site in &group.sites {
+        assert_eq!(site.get(POSTS, 1), Some([1, 2, 7]), "at {}", site.id);
+    }
 }
 
 #[tokio::test]

@@ -231,6 +231,8 @@ impl Resolver {
 
         let outcome = if is_increment {
             Outcome::Keep
+        } else if self.escapes_cascade(met) {
+            Outcome::Replace
         } else {
             met.by_version()
         };
@@ -278,13 +280,25 @@ impl Resolver {
         if row.is_none() && write.kind() == ChangeKind::Update && outcome == Outcome::Replace || is_moved {
             self.note_revival(met)?;
         }
-
-        // A cascade has taken the row here, after an update of other columns. Sites that have merged both keep it under its new parent.
-        let was_cascaded = row.is_none() && met.versions.row.last().is_some_and(|last| last.has_row);
-        if table.is_by_column && is_moved && was_cascaded && outcome == Outcome::Keep {
-            self.suspect(met.change.table);
-        }
         Ok(outcome)
+    }
+
+    /// Whether the write moves a row out of a cascade that has taken it here, after an update of other columns.
+    ///
+    /// The write may lose the row to that update. But sites that merge both have the row under its new parent, so it must return.
+    fn escapes_cascade(&self, met: &Encounter<'_>) -> bool {
+        let Some(lost) = &met.defeat.columns else {
+            return false;
+        };
+
+        let has_no_delete = met.versions.row.last().is_some_and(|last| last.has_row);
+        let was_cascaded = met.row.is_none() && has_no_delete && !self.awaits_correction(met.write.id);
+        if !was_cascaded || met.write.kind() != ChangeKind::Update {
+            return false;
+        }
+
+        let references = self.tables.cascaded_columns(met.change.table);
+        self.tables.changes_parent(met.change) && !references.iter().any(|at| lost.contains(at))
     }
 
     /// The row is not as the write expects, and no known write has changed it.

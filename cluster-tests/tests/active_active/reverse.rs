@@ -715,6 +715,29 @@ async fn back_from_oceanbase_after_a_switchover_long() {
 
 /// A log without the hidden database is found out before anything goes round.
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_from_before_the_reverse_project_is_found() {
+    let scenario = both_ways(ServerKind::MariaDb, ServerKind::MariaDb).await;
+    scenario.launch(scenario.spec(&["shop"])).await.unwrap();
+    let forward = scenario.project.clone();
+    forward
+        .wait_step(&scenario.node, StepKind::FullVerifier, &[StepState::Finished])
+        .await
+        .unwrap();
+    let mut client = scenario.destination.client().await.unwrap();
+    client
+        .query_drop("INSERT INTO shop.accounts VALUES (9, 0, 'early')")
+        .await
+        .unwrap();
+
+    start_reverse(&scenario).await;
+    crate::ddl::table_states::until("the difference has its alert", async || {
+        let alerts = scenario.node.client(&["alert", "list"]).unwrap();
+        alerts.contains("oms_sites_differ")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_log_without_marks_is_refused() {
     let options = || ServerOptions::source().gtid(true);
     let hidden = options().set("binlog_ignore_db", "omsnode_meta");

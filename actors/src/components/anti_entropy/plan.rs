@@ -2,10 +2,10 @@
 
 use oms_core::{ComponentId, ComponentKind, TableName};
 use oms_meta::MetaState;
-use oms_plan::spec_of;
+use oms_plan::{spec_of, tables_with_own_rows};
 use oms_proto::v1::VerifyOptions;
 
-/// The interval between verifications of a group, unless its spec says otherwise.
+/// The interval between verifications of all tables, unless the spec says otherwise.
 const INTERVAL_SECONDS: u32 = 86_400;
 /// The read rate of a verification, unless the spec says otherwise.
 const ROWS_PER_SECOND: u64 = 20_000;
@@ -19,9 +19,9 @@ pub(super) struct AntiEntropyPlan {
     pub(super) home: usize,
     /// Sorted by id.
     pub(super) links: Vec<PlannedLink>,
-    /// Without a rule the sites may differ on purpose, and are compared only after a server's restart.
+    /// Without a rule links suspect no table, and no wait depends on a verification but that after a server's restart.
     pub(super) has_rule: bool,
-    /// `None` for a two-way project, which repeats its own verification.
+    /// `None` for a bidirectional project without a rule whose destination was allowed to keep rows of its own.
     pub(super) interval_ms: Option<i64>,
     pub(super) rows_per_second: u64,
 }
@@ -74,12 +74,14 @@ impl AntiEntropyPlan {
         } else {
             again_after_seconds
         };
+        let has_rule = spec.conflicts.is_some();
+        let differs_on_purpose = !has_rule && !tables_with_own_rows(host).is_empty();
         Some(Self {
             home: site_of(&host.source_id)?,
             sites: topology.sites,
             links,
-            has_rule: spec.conflicts.is_some(),
-            interval_ms: group.map(|_| i64::from(interval) * 1_000),
+            has_rule,
+            interval_ms: (!differs_on_purpose).then_some(i64::from(interval) * 1_000),
             rows_per_second: if max_rows_per_second == 0 {
                 ROWS_PER_SECOND
             } else {

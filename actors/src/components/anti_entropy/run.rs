@@ -274,7 +274,14 @@ impl<'a> AntiEntropyRun<'a> {
                 .await?;
         }
         reported.sites.iter_mut().for_each(|site| site.distrusted = false);
-        reported.scanned_links = self.sites.plan.link_ids();
+
+        // A new reverse project has missed the earlier writes at its source, so the routine verification is due at once.
+        let links = self.sites.plan.link_ids();
+        if !self.sites.plan.has_rule && links != reported.scanned_links {
+            reported.scanned_at_ms = 0;
+        }
+        reported.scanned_links = links;
+
         self.state.report(&*self.component.metadata, self.context).await?;
         for (site, state) in self
             .sites

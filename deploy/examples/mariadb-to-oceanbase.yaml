@@ -155,8 +155,10 @@ verify:
   max_differences: 10000
   # A row that differs is looked at again this often, because a change may still be on its way.
   recheck_rounds: 20
-  # Verify again so many seconds after a verification has ended, as long as the project runs. 0: only when asked.
+  # Verify again so many seconds after a verification has ended, as long as the project runs. 0: a day.
   again_after_seconds: 0
+  # true: verify again only when asked.
+  only_on_request: false
 
 # The way back of another project, between MySQL and MariaDB: its source, destination and tables, turned round. Then only name,
 # labels, precheck and incremental are named beside it.

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::{DataSource, SchemaCheck, SourceOptions};
 use oms_core::{Failure, Sink, TableName};
-use oms_meta::{MetaState, verification_order, verifies_failed};
+use oms_meta::{MetaState, SCHEDULED_ROWS_PER_SECOND, verification_order, verifies_failed};
 use oms_plan::{
     SwitchoverScope, mappings, merged, server_charsets, spec_of, steps_include, table_name, transformed,
 };
@@ -137,14 +137,28 @@ impl VerificationInputs {
                 (self.destination.sink()?, route.schema_check(project))
             }
         };
+
+        let partial = PartialRun::of(project);
+        let mut options = VerifyOptions {
+            spill_dir: self.options.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
+            ..VerifyOptions::from_spec(&spec_of(project), synchronized || has_reverse)
+        };
+        let is_scheduled = project
+            .public
+            .as_ref()
+            .is_some_and(|p| p.scheduled_verification.is_some());
+        if is_scheduled && !self.switches && partial.is_none() {
+            options
+                .pacing
+                .rows_per_second
+                .get_or_insert(SCHEDULED_ROWS_PER_SECOND);
+        }
+
         let settings = FullVerificationSettings {
             tables: mappings(project),
             run,
             scope,
-            options: VerifyOptions {
-                spill_dir: self.options.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
-                ..VerifyOptions::from_spec(&spec_of(project), synchronized || has_reverse)
-            },
+            options,
             charsets: server_charsets(),
             synchronized,
             awaits_backlog: project
@@ -176,7 +190,7 @@ impl VerificationInputs {
             }) as Arc<dyn TableComparer>
         });
         Ok(FullVerification::new(source, sink, settings)
-            .restricted_to(PartialRun::of(project))
+            .restricted_to(partial)
             .comparing_by(comparer)
             .watching(shards)
             .with_shards(self.shard_access(project))

@@ -20,6 +20,7 @@ pub(crate) mod redo_log;
 pub(crate) mod retry;
 pub(crate) mod shared_topics;
 mod takeover;
+mod topic_reading;
 pub(crate) mod topic_rows;
 pub(crate) mod used_topics;
 pub(super) mod value_scan;

@@ -20,7 +20,7 @@ use oms_proto::v1::{
 };
 use oms_publish::{CompactionLoss, lacks_message_key};
 
-use super::message_losses;
+use super::{message_losses, topic_reading};
 
 /// A risk to consumers, and the action that avoids it.
 type ConsumerRisk = (String, String);
@@ -85,6 +85,8 @@ pub(crate) async fn items(
     ];
 
     let topics: BTreeSet<String> = tables.iter().map(|table| table.topic.clone()).collect();
+    items.extend(Box::pin(topic_reading::item(spec, &*queue.sink(spec), &topics)).await);
+
     match queue.compaction(&topics).await {
         Ok(existing) => {
             let compacts_new = compacts_new_topics(options);

@@ -286,7 +286,7 @@ async fn repair_by_hand_and_skip(user: GuideUser<'_>) {
     assert!(
         user.follow(VERIFY, "Verify on a schedule", 0)
             .await
-            .contains("86400")
+            .contains("604800")
     );
     // A row that differs keeps the run going while it is re-checked.
     user.at_destination(DAMAGE).await;

@@ -4,6 +4,7 @@
 //! proposed, so no stored entry was refused for its level.
 
 use oms_proto::{
+    Feature,
     meta::{DataSourceRecord, GroupRecord, ProjectRecord, command::Body},
     v1::{Connection, FilterRules, GroupSpec, ProjectSpec, TableSelection},
 };
@@ -109,6 +110,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
                 .and_then(|template| template.spec.as_ref()),
         ),
         Body::PutGroup(command) => of_group(command.record.as_ref()),
+        Body::ChangeProject(command) if command.scheduled => Feature::SafeDefaults.level(),
         _ => BASE,
     }
 }

@@ -38,6 +38,7 @@ pub use project::copy_refusal::CopyRefusal;
 pub use project::destination::{direction_ended, may_have_ended};
 pub use project::partial_verification::running_partial_verification;
 pub use project::recopy::combined_recopy;
+pub use project::scheduled_verification::{SCHEDULED_ROWS_PER_SECOND, VERIFICATION_INTERVAL_SECONDS};
 pub use project::setting::{SETTINGS, SettingEffect};
 pub use project::stale_topics::stale_topic_command;
 pub use project::steps::{component_of, has_step, steps_of};

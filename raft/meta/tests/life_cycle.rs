@@ -264,6 +264,153 @@ fn it_is_verified_again_and_again_behind_increments() {
     assert!(due(&state, 1_000_000).is_empty());
 }
 
+const DAY_MS: i64 = 86_400_000;
+
+/// A project at this feature level that has caught up, with a change of its spec.
+fn replicating(feature_level: u32, edit: impl FnOnce(&mut ProjectSpec)) -> MetaState {
+    let mut state = MetaState::default();
+    let node = NodeRecord {
+        id: 1,
+        feature_level,
+        address: "node1:1".into(),
+        ..Default::default()
+    };
+    propose(&mut state, Body::RegisterNode(RegisterNode { node: Some(node) })).unwrap();
+    propose(&mut state, data_source("e_a")).unwrap();
+    propose(&mut state, data_source("e_b")).unwrap();
+
+    let Body::CreateProject(mut creation) = project("p_1", "one", None, "t") else {
+        panic!("not a creation");
+    };
+    let project = creation.record.as_mut().unwrap().public.as_mut().unwrap();
+    edit(project.spec.as_mut().unwrap());
+    propose(&mut state, Body::CreateProject(creation)).unwrap();
+
+    propose(&mut state, change(ProjectChange::Start)).unwrap();
+    settle(&mut state);
+    state
+}
+
+fn to_kafka(spec: &mut ProjectSpec) {
+    spec.kafka = Some(Default::default());
+}
+
+fn verifier(state: &MetaState) -> oms_proto::v1::Step {
+    let mut steps = public(state).steps.into_iter();
+    steps.find(|step| step.kind() == StepKind::FullVerifier).unwrap()
+}
+
+/// Begins the daily run, and assigns its component. Returns the component's epoch.
+fn begin_daily_run(state: &mut MetaState) -> u64 {
+    let [begin]: [MetaCommand; 1] = reconcile_at(state, 2 * DAY_MS).try_into().unwrap();
+    propose(state, begin).unwrap();
+    for assignment in reconcile(state) {
+        propose(state, assignment).unwrap();
+    }
+
+    let mut components = state.project("p_1").unwrap().components.iter();
+    components.find(|c| c.kind == "full-verification").unwrap().epoch
+}
+
+#[test]
+fn a_replicating_project_is_verified_each_day_unless_that_is_turned_off() {
+    let is_due = |state: &MetaState, now_ms| !reconcile_at(state, now_ms).is_empty();
+
+    for mut state in [replicating(12, |_| ()), replicating(12, to_kafka)] {
+        assert!(!is_due(&state, DAY_MS - 1));
+
+        begin_daily_run(&mut state);
+        assert!(public(&state).scheduled_verification.is_some());
+        settle(&mut state);
+        assert_eq!(verifier(&state).state(), StepState::Finished);
+        assert!(is_due(&state, 2 * DAY_MS));
+    }
+
+    let turned_off = replicating(12, |spec| {
+        spec.verify.get_or_insert_default().only_on_request = true
+    });
+    let to_rocketmq = replicating(12, |spec| spec.rocketmq = Some(Default::default()));
+    for state in [turned_off, to_rocketmq, replicating(11, |_| ())] {
+        assert!(!is_due(&state, 2 * DAY_MS));
+    }
+}
+
+#[test]
+fn a_daily_run_that_cannot_compare_fails_nothing_and_is_tried_again() {
+    let failed = ReportComponent {
+        error: Some(ErrorInfo {
+            code: "OMS-VERIFY-0013".into(),
+            message: "no right".into(),
+            ..Default::default()
+        }),
+        ..report(0, "full-verification", ComponentState::Failed)
+    };
+    let inconclusive = ReportComponent {
+        facts: Some(ComponentFacts {
+            summary: "retention".into(),
+            verification: Some(oms_proto::v1::VerificationResult {
+                failed_tables: 1,
+                ..Default::default()
+            }),
+            ..Default::default()
+        }),
+        ..report(0, "full-verification", ComponentState::Completed)
+    };
+
+    for (ending, reason) in [(failed, "no right"), (inconclusive, "retention")] {
+        let mut state = replicating(12, to_kafka);
+        let epoch = begin_daily_run(&mut state);
+        let running = report(epoch, "full-verification", ComponentState::Running);
+        propose(&mut state, Body::ReportComponent(running)).unwrap();
+        propose(
+            &mut state,
+            Body::ReportComponent(ReportComponent { epoch, ..ending }),
+        )
+        .unwrap();
+        settle(&mut state);
+
+        let project = public(&state);
+        assert_eq!(
+            (project.state(), project.verification),
+            (ProjectState::Running, None)
+        );
+        assert_eq!(verifier(&state).state(), StepState::Skipped);
+        assert_eq!(verifier(&state).summary, format!("unchecked: {reason}"));
+
+        begin_daily_run(&mut state);
+        assert_eq!(verifier(&state).state(), StepState::Running);
+    }
+}
+
+#[test]
+fn a_daily_run_gives_way_to_the_users_verifications() {
+    let verify = |verify_tables| {
+        Body::ChangeProject(ChangeProject {
+            id: "p_1".into(),
+            change: ProjectChange::Verify as i32,
+            verify_scope: oms_proto::v1::VerifyScope::Differences as i32,
+            verify_tables,
+            ..Default::default()
+        })
+    };
+    let mut state = replicating(12, |_| ());
+
+    begin_daily_run(&mut state);
+    propose(&mut state, verify(vec![Default::default()])).unwrap();
+    assert_eq!(verifier(&state).state(), StepState::Init);
+    settle(&mut state);
+    assert_eq!(verifier(&state).state(), StepState::Finished);
+
+    // The interrupted run has no differences that a narrower one could rely on.
+    begin_daily_run(&mut state);
+    propose(&mut state, verify(Vec::new())).unwrap();
+    assert_eq!(public(&state).scheduled_verification, None);
+    assert_eq!(
+        state.project("p_1").unwrap().verify_scope(),
+        oms_proto::v1::VerifyScope::All
+    );
+}
+
 #[test]
 fn without_increments_it_finishes_and_can_be_verified_again() {
     let mut state = fresh(Some(Steps {

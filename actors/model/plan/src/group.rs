@@ -150,6 +150,9 @@ fn check_options(spec: &GroupSpec, problems: &mut Vec<String>) {
     {
         problems.push("verify.concurrency: stable, normal or fast".to_owned());
     }
+    if spec.verify.is_some_and(|verify| verify.only_on_request) {
+        problems.push("verify.only_on_request: a group is always verified; leave it out".to_owned());
+    }
 }
 
 /// The group's rule as one direction applies it.

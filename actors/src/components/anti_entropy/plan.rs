@@ -1,14 +1,9 @@
 //! Derives the sites and links of anti-entropy from the metadata.
 
 use oms_core::{ComponentId, ComponentKind, TableName};
-use oms_meta::MetaState;
+use oms_meta::{MetaState, SCHEDULED_ROWS_PER_SECOND, VERIFICATION_INTERVAL_SECONDS};
 use oms_plan::{spec_of, tables_with_own_rows};
 use oms_proto::v1::VerifyOptions;
-
-/// The interval between verifications of all tables, unless the spec says otherwise.
-const INTERVAL_SECONDS: u32 = 86_400;
-/// The read rate of a verification, unless the spec says otherwise.
-const ROWS_PER_SECOND: u64 = 20_000;
 
 /// All that a run depends on. A run ends when its plan changes.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +65,7 @@ impl AntiEntropyPlan {
             .map_or(spec.verify, |group| group.verify)
             .unwrap_or_default();
         let interval = if again_after_seconds == 0 {
-            INTERVAL_SECONDS
+            VERIFICATION_INTERVAL_SECONDS
         } else {
             again_after_seconds
         };
@@ -83,7 +78,7 @@ impl AntiEntropyPlan {
             has_rule,
             interval_ms: (!differs_on_purpose).then_some(i64::from(interval) * 1_000),
             rows_per_second: if max_rows_per_second == 0 {
-                ROWS_PER_SECOND
+                SCHEDULED_ROWS_PER_SECOND
             } else {
                 max_rows_per_second
             },

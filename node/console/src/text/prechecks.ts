@@ -486,6 +486,13 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
       zh: "请使用有效的主题名称，创建缺少的主题或允许 omsnode 创建，并核对分区数。",
     },
   },
+  MQ_TOPIC_READ: {
+    title: { en: "Reading the topics", zh: "读取主题的权限" },
+    advice: {
+      en: "Grant the account Read on the tables' topics, so that they can be verified each day.",
+      zh: "请授予该账号读取各表主题的权限，以便每天进行校验。",
+    },
+  },
   MQ_TOPIC_SHARED: {
     title: { en: "Topics of other projects", zh: "与其他项目共用的主题" },
     advice: {

@@ -6,7 +6,7 @@ use oms_proto::{
     v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
 };
 
-use super::{partial_verification, verification};
+use super::{partial_verification, scheduled_verification, verification};
 use crate::{
     project::bump,
     replay::OldRule,
@@ -114,6 +114,12 @@ fn mark_expired(project: &mut Project, now: i64, reason: &str) {
         reason: reason.to_owned(),
         at_ms: now,
     });
+    // A step that a scheduled run has left unchecked is not queued, and would look as if the user had skipped it.
+    let is_skipped =
+        |step: &Step| step.kind() == StepKind::FullVerifier && step.state() == StepState::Skipped;
+    if !project.steps.iter().any(is_skipped) {
+        scheduled_verification::return_step(project);
+    }
     // Known differences stay: alerts and repairs need them.
     project.verification.take_if(|result| result.consistent);
 }
@@ -141,14 +147,15 @@ fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
     let _ = bump(record, now);
 }
 
-/// Whether this step repeats an expired verification. Nobody asked for that run, so it holds up no request.
+/// Whether this step repeats an expired verification, or is a scheduled one. Nobody asked for that run, so it holds up no request.
 pub(crate) fn is_reverification(project: &Project, step: &Step) -> bool {
-    project.verification_expiry.is_some()
+    (project.verification_expiry.is_some() || project.scheduled_verification.is_some())
         && step.kind() == StepKind::FullVerifier
         && matches!(step.state(), StepState::Init | StepState::Running)
 }
 
 /// If the verification has expired, stops the run under way and queues one of all rows. A skipped step stays skipped.
+/// A scheduled run is queued again too.
 pub(crate) fn requeue(record: &mut ProjectRecord) {
     if record
         .public
@@ -156,6 +163,8 @@ pub(crate) fn requeue(record: &mut ProjectRecord) {
         .is_some_and(|project| project.verification_expiry.is_some())
     {
         verification::queue(record, |step| step.state() != StepState::Skipped);
+    } else {
+        scheduled_verification::give_way(record);
     }
 }
 

@@ -27,6 +27,7 @@ mod overlap;
 pub(crate) mod partial_verification;
 pub(crate) mod recopy;
 mod reverse;
+pub(crate) mod scheduled_verification;
 pub(crate) mod setting;
 mod shared_log;
 pub(crate) mod stale_topics;
@@ -254,7 +255,16 @@ impl MetaState {
                 .and_then(|facts| facts.verification);
         }
 
+        let is_unchecked = command.step() == StepKind::FullVerifier
+            && command.to() == StepState::Skipped
+            && project.scheduled_verification.is_some();
+
         let version = touch(project, now);
+        if is_unchecked {
+            // The step has the reason. A failed component would make the project unhealthy.
+            verification::stop_component(record);
+        }
+
         let log = record.log_project.clone();
         self.note_sub_project(now, &command.project);
         match command.project_state() {
@@ -289,6 +299,9 @@ fn apply_change(record: &mut ProjectRecord, now: i64, command: &ChangeProject, l
             partial_verification::discard(record);
             abandon(record, now, level);
             release(record, command.force);
+        }
+        ProjectChange::Verify if command.scheduled => {
+            scheduled_verification::begin(record, now)?;
         }
         ProjectChange::Verify if !command.verify_tables.is_empty() => {
             partial_verification::begin(record, &command.verify_tables, now)?;
@@ -399,6 +412,7 @@ fn skip_verification(record: &mut ProjectRecord, now: i64) -> CommandResult {
     step.set_state(StepState::Skipped);
     step.finished_at_ms = now;
     step.summary = "skipped by the user".to_owned();
+    project.scheduled_verification = None;
     // With `verifies_failed`, the project has failed for another reason.
     if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
         project.error = None;

@@ -15,6 +15,7 @@ use oms_types::{ComponentKind, codes};
 use super::{
     expiry::differs,
     recopy::filters_dml,
+    scheduled_verification::{give_way, is_scheduled},
     steps::is_passed,
     verification::{refuse_unverifiable, stop_component},
 };
@@ -59,7 +60,10 @@ fn obstacle(record: &ProjectRecord) -> Option<String> {
         );
     }
 
-    let open = project.steps.iter().find(|step| !is_passed(step.state()))?;
+    let open = project
+        .steps
+        .iter()
+        .find(|step| !is_passed(step.state()) && !is_scheduled(project, step))?;
     Some(format!(
         "the step {} is {}; single tables can be verified after it",
         open.kind().name(),
@@ -79,6 +83,8 @@ pub(super) fn begin(record: &mut ProjectRecord, tables: &[ObjectName], now: i64)
     if let Some(obstacle) = obstacle(record) {
         return refuse(codes::api::WRONG_STATE, obstacle);
     }
+
+    give_way(record);
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };

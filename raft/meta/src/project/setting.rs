@@ -94,6 +94,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("verify.max_differences", SettingEffect::Later),
     ("verify.recheck_rounds", SettingEffect::Later),
     ("verify.again_after_seconds", SettingEffect::AtOnce),
+    ("verify.only_on_request", SettingEffect::AtOnce),
     ("verify.max_rows_per_second", SettingEffect::Later),
     ("verify.max_bytes_per_second", SettingEffect::Later),
     (

@@ -13,7 +13,7 @@ pub fn steps_of(spec: &ProjectSpec) -> Vec<Step> {
         chosen.schema = true;
         chosen.full = true;
         chosen.incremental = true;
-        // Topics are verified on request: that takes the right to read them.
+        // Topics get the step from the schedule or on request, so that a missing right to read them fails no project.
         chosen.verification = !spec.publishes();
     }
 

@@ -6,7 +6,10 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{expiry::is_reverification, partial_verification, recopy::filters_dml, steps::is_passed};
+use super::{
+    expiry::is_reverification, partial_verification, recopy::filters_dml, scheduled_verification,
+    steps::is_passed,
+};
 use crate::state::{CommandResult, refuse};
 
 /// Whether the project's verification was begun while it was FAILED, so without waiting for incremental synchronization.
@@ -46,7 +49,7 @@ pub(super) fn refuse_unverifiable(record: &ProjectRecord) -> CommandResult {
 }
 
 /// Whether the project lacks the step, and should have the same rows at both ends.
-fn may_add_step(project: &Project) -> bool {
+pub(super) fn may_add_step(project: &Project) -> bool {
     let has = |kind: StepKind| project.steps.iter().any(|step| step.kind() == kind);
     !has(StepKind::FullVerifier)
         && !has(StepKind::TransferAppSwitch)
@@ -81,12 +84,13 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
         .iter()
         .any(|step| is_verifier(step) && step.state() == StepState::Skipped);
     let is_refuted = record.verified_tables.iter().any(|table| table.partial_run != 0);
-    // A narrower scope would rely for all other rows on a run that is expired, skipped, or refuted by a partial one.
-    let scope = if is_refuted || project.verification_expiry.is_some() || is_skipped && runs_skipped {
-        VerifyScope::All as i32
-    } else {
-        scope
-    };
+    // A narrower scope would rely for all other rows on a run that is expired, skipped, unfinished, or refuted by a partial one.
+    let scope =
+        if is_refuted || reverifies || project.verification_expiry.is_some() || is_skipped && runs_skipped {
+            VerifyScope::All as i32
+        } else {
+            scope
+        };
 
     let Some(step) = project.steps.iter_mut().find(|step| is_verifier(step)) else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
@@ -130,6 +134,7 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
         started_at_ms: now,
         ..Default::default()
     };
+    project.scheduled_verification = None;
     if has_failed {
         record.stops.get_or_insert_default().verifies_failed = true;
     } else {
@@ -143,6 +148,7 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
 pub(crate) fn reset(record: &mut ProjectRecord) {
     if let Some(project) = record.public.as_mut() {
         project.verification = None;
+        scheduled_verification::return_step(project);
     }
     queue(record, |_| true);
 }

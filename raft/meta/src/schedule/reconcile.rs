@@ -7,10 +7,10 @@
 
 use oms_proto::{
     meta::{
-        ChangeProject, ComponentRecord, DeleteProject, Desired, ProjectChange, ProjectRecord,
-        ReportComponent, StepTransition, command::Body,
+        ComponentRecord, DeleteProject, Desired, ProjectRecord, ReportComponent, StepTransition,
+        command::Body,
     },
-    v1::{ComponentState, ErrorInfo, Project, ProjectState, StepKind, StepState, VerifyScope},
+    v1::{ComponentState, ErrorInfo, Project, ProjectSpec, ProjectState, StepKind, StepState},
 };
 use oms_types::ComponentKind;
 
@@ -22,6 +22,7 @@ use crate::{
         changes::{CopyState, copy_state, next_join},
         expiry::is_reverification,
         partial_verification::running_partial_verification,
+        scheduled_verification::{self, is_scheduled},
         steps::is_passed,
         verification::verifies_failed,
     },
@@ -157,7 +158,9 @@ fn advance_running(
         .iter()
         .filter(|step| step.kind() != StepKind::TransferAppSwitch)
         // A switchover needs the verification's component for itself.
-        .filter(|step| !(under_way(project).is_some() && is_reverification(project, step)));
+        .filter(|step| !(under_way(project).is_some() && is_reverification(project, step)))
+        // So does a verification of single tables.
+        .filter(|step| !(running_partial_verification(record).is_some() && is_scheduled(project, step)));
     let Some(step) = steps.find(|step| !is_passed(step.state())) else {
         return after_last_step(pass, record, project);
     };
@@ -199,7 +202,9 @@ fn after_last_step(
             .iter()
             .any(|step| step.state() == StepState::Monitoring);
     let is_adding_objects = project.state() != ProjectState::Running;
-    if let Some(again) = next_periodic_verification(project, pass.now_ms).filter(|_| !is_adding_objects) {
+    if let Some(again) =
+        scheduled_verification::next_run(pass.state, record, pass.now_ms).filter(|_| !is_adding_objects)
+    {
         return Some(again);
     }
     (!never_finishes && !is_adding_objects).then(|| project_to(project, ProjectState::Finished, None))
@@ -232,7 +237,17 @@ fn run_step_component(
         ))
     };
 
+    let is_scheduled_run = step == StepKind::FullVerifier && project.scheduled_verification.is_some();
+
     match pass.state_of_component(component) {
+        ComponentState::Failed if is_scheduled_run => {
+            let reason = component.error.as_ref().map_or("", |error| &error.message);
+            let moved = pass.after_failure(record, project, component);
+            moved.or_else(|| Some(end_unchecked(project, component.error.clone(), reason)))
+        }
+        ComponentState::Completed if is_scheduled_run && left_topics_unchecked(project, component) => {
+            Some(end_unchecked(project, None, &summary))
+        }
         ComponentState::Failed => pass.failed(record, project, step, component),
         ComponentState::Completed => end_step(StepState::Finished),
         ComponentState::Running
@@ -312,26 +327,26 @@ fn verify_failed_project(
     ))
 }
 
-/// The next periodic verification of a project in incremental synchronization, once it is due. Proposed twice it is
-/// refused: the step runs then.
-fn next_periodic_verification(project: &Project, now_ms: i64) -> Option<MetaCommand> {
-    let pause = project.spec.as_ref()?.verify?.again_after_seconds;
-    let step = |kind: StepKind, state: StepState| {
-        let mut steps = project.steps.iter();
-        steps.find(|step| step.kind() == kind && step.state() == state)
-    };
-    let ended = step(StepKind::FullVerifier, StepState::Finished)?.finished_at_ms;
-    step(StepKind::IncrTransfer, StepState::Monitoring)?;
-    let due = ended.saturating_add(i64::from(pause).saturating_mul(1_000));
-    let is_due = pause > 0 && now_ms >= due && !forward_stopped(project);
-    is_due.then(|| {
-        Body::ChangeProject(ChangeProject {
-            id: project.id.clone(),
-            change: ProjectChange::Verify as i32,
-            verify_scope: VerifyScope::All as i32,
-            ..Default::default()
-        })
-    })
+/// Ends a scheduled verification that could not compare the tables, with the reason. The project goes on.
+fn end_unchecked(project: &Project, error: Option<ErrorInfo>, reason: &str) -> MetaCommand {
+    let summary = format!("unchecked: {reason}");
+    step_to(
+        project,
+        StepKind::FullVerifier,
+        StepState::Skipped,
+        error,
+        summary,
+        ProjectState::Unspecified,
+    )
+}
+
+/// Whether a run found no difference in the topics, but could not compare all of them, as after retention.
+fn left_topics_unchecked(project: &Project, component: &ComponentRecord) -> bool {
+    let result = component.facts.as_ref().and_then(|facts| facts.verification);
+    let is_inconclusive = result.is_some_and(|result| {
+        !result.consistent && [result.source_only, result.destination_only, result.mismatched] == [0; 3]
+    });
+    is_inconclusive && project.spec.as_ref().is_some_and(ProjectSpec::publishes)
 }
 
 /// The next command of a switchover: its own transition, or the assignment of a component that it needs.

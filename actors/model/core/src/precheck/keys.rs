@@ -76,6 +76,7 @@ pub enum PrecheckKey {
     MqTakeover,
     MqTopicEmpty,
     MqTopicExist,
+    MqTopicRead,
     MqTopicShared,
     MqValues,
     RdbConnect,

@@ -27,7 +27,11 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if matches!(verify.concurrency(), Concurrency::Auto | Concurrency::Custom) {
         problems.push("verify.concurrency: stable, normal or fast".to_owned());
     }
-    let can_repeat = has_step(spec, StepKind::IncrTransfer) && has_step(spec, StepKind::FullVerifier);
+    let can_repeat = has_step(spec, StepKind::IncrTransfer)
+        && (has_step(spec, StepKind::FullVerifier) || spec.kafka.is_some());
+    if verify.again_after_seconds > 0 && verify.only_on_request {
+        problems.push("verify.again_after_seconds: leave it out with `verify.only_on_request`".to_owned());
+    }
     if verify.again_after_seconds > 0 && !can_repeat {
         problems.push(
             "verify.again_after_seconds: has no effect without the steps `incremental` and `verification`"

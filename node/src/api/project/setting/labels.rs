@@ -66,6 +66,7 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("verify.max_differences", "Limit of differences per table", "每张表的差异数上限"),
     ("verify.recheck_rounds", "Re-checks", "复检次数"),
     ("verify.again_after_seconds", "Repeat after, in seconds", "重复校验的间隔（秒）"),
+    ("verify.only_on_request", "Repeat only on request", "仅在请求时重复校验"),
     ("verify.max_rows_per_second", "Limit in rows/s", "限速（行/秒）"),
     ("verify.max_bytes_per_second", "Limit in bytes/s", "限速（字节/秒）"),
     ("conflicts.winner", "Change that wins", "冲突时保留哪一方"),

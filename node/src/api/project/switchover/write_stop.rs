@@ -156,9 +156,18 @@ impl WriteStop<'_> {
     /// The rows that `verified` compares.
     fn comparison(&self) -> (u64, String) {
         let mut steps = self.record.public.iter().flat_map(|project| &project.steps);
-        let took = steps
+        let of_step = steps
             .find(|s| s.kind() == StepKind::FullVerifier)
-            .and_then(|s| u64::try_from(s.finished_at_ms.saturating_sub(s.started_at_ms)).ok())
+            .and_then(|s| u64::try_from(s.finished_at_ms.saturating_sub(s.started_at_ms)).ok());
+        // A scheduled run is throttled, and the switchover's is not.
+        let scheduled = self
+            .record
+            .public
+            .as_ref()
+            .and_then(|project| project.scheduled_verification);
+        let took = scheduled
+            .map(|run| run.unthrottled_ms)
+            .or(of_step)
             .filter(|ms| *ms > 0);
         let (ms, basis) = match (took, self.untracked) {
             (_, Some((known, _))) if known.untracked_tables == 0 => (

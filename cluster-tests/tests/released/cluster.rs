@@ -250,6 +250,12 @@ pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
     let mut sites = Sites::start(release).await;
     let load = async |(server, name)| load_mysql(server, &folder.path().join(name)).await;
     join_all(sites.servers.iter_mut().zip(SITES).map(load)).await;
+
+    // The recording killed these servers. Without this setting, that expires the verification which the switchover must continue.
+    for server in &sites.servers {
+        sql(server, &["SET GLOBAL sync_binlog = 1"]).await;
+    }
+
     let [east, west, north] = &sites.servers;
     assert!((100..40_000).contains(&rows(west, "sharded.t").await.len()));
     assert_ne!(rows(east, "switching.t").await, rows(west, "switching.t").await);

@@ -165,13 +165,17 @@ async fn binary_log(kind: ServerKind, options: ServerOptions, reset: &str) -> Sc
     insert(&scenario.source, 100..200).await;
     stops_and_is_recopied(&mut scenario).await;
 
-    eprintln!("a crash, a rotation and a purge lose nothing");
+    eprintln!("a crash, a rotation and a purge lose nothing, and the crash expires the verification");
+    let before = scenario.project.get(&scenario.node).await.unwrap();
     scenario.source.kill().unwrap();
     scenario.source.restart().await.unwrap();
     insert(&scenario.source, 200..202).await;
     sql(&scenario.source, &["FLUSH BINARY LOGS"]).await;
     insert(&scenario.source, 202..204).await;
     assert_equal(&scenario).await;
+    ends(0, &scenario, "project watch test --until verified --timeout 2m");
+    let after = scenario.project.get(&scenario.node).await.unwrap();
+    assert!(after.verification.unwrap().run > before.verification.unwrap().run);
     sql(
         &scenario.source,
         &["PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY"],

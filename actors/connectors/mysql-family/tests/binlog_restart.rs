@@ -189,3 +189,44 @@ async fn mysql97() {
 async fn mysql97_without_gtid_long() {
     restarts_at_every_border(ServerKind::Mysql97, ServerOptions::source().gtid(false), false).await;
 }
+
+/// Writes a row, and counts the crashes that a capture from each of these positions reports on its way there.
+async fn crashes_after(bed: &mut BinlogFixture, starts: &[Position]) -> Vec<usize> {
+    bed.client = bed.server.client().await.unwrap();
+    bed.run(&["INSERT INTO d.t VALUES (1)"]).await;
+    bed.endpoint.pool.refresh();
+    let end = bed.position().await;
+
+    let mut counts = Vec::new();
+    for start in starts {
+        let records = bed.records(start, &end).await;
+        let crashes = records
+            .iter()
+            .filter(|record| record.flags.has(RecordFlags::AFTER_CRASH));
+        counts.push(crashes.count());
+    }
+    counts
+}
+
+#[tokio::test]
+async fn a_crash_is_reported_unless_the_log_is_synced() {
+    let mut bed = BinlogFixture::start(ServerKind::MariaDb, ServerOptions::source()).await;
+    let first = bed.position().await;
+    bed.run(&["CREATE TABLE t (a INT)"]).await;
+    let idle = bed.position().await;
+
+    bed.run(&["FLUSH BINARY LOGS"]).await;
+    bed.server.stop().await.unwrap();
+    bed.server.restart().await.unwrap();
+    assert_eq!(crashes_after(&mut bed, &[first.clone(), idle]).await, [0, 0]);
+
+    // A dump by GTID from the last transaction leaves out the file of the crash.
+    let last = bed.position().await;
+    let starts = [first, by_file(&last), last];
+    bed.server.kill().unwrap();
+    bed.server.restart().await.unwrap();
+    assert_eq!(crashes_after(&mut bed, &starts).await, [1, 1, 1]);
+
+    bed.run(&["SET GLOBAL sync_binlog = 1"]).await;
+    assert_eq!(crashes_after(&mut bed, &starts).await, [0, 0, 0]);
+}

@@ -353,6 +353,10 @@ impl Store {
                 tokio::select! {
                     record = capture.next() => {
                         let record = record?;
+                        // Before any later position is stored, because a capture from there would not find the crash again.
+                        if record.flags.has(RecordFlags::AFTER_CRASH) {
+                            report_crash(context).await?;
+                        }
                         if record.flags.has(RecordFlags::CONTEXT) {
                             continue;
                         }
@@ -627,6 +631,15 @@ impl Store {
             ))
         }
     }
+}
+
+/// Expires the verification, because only a new one can find the rows that the source has kept and its log has lost.
+async fn report_crash(context: &Context) -> Result<(), Failure> {
+    let reason = "the source has crashed without sync_binlog=1, so its log may lack committed changes";
+    context.log.warn(reason);
+
+    let expired = ReportedFact::VerificationExpired(reason.to_owned());
+    context.reporter.facts(expired).await
 }
 
 #[async_trait]

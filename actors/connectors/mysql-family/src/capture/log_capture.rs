@@ -5,6 +5,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
 
 use super::{
+    crashes::CrashDetector,
     dump::CaptureOptions,
     event::{
         event_header::{EventHeader, KIND_OFFSET},
@@ -26,7 +27,8 @@ use crate::connection::Endpoint;
 /// - A statement that changes rows and was logged as text follows a record of what its triggers, views and functions may
 ///   write.
 ///
-/// A reader of the records needs none before a `TXN_FIRST`: context records are for people and may be dropped.
+/// A reader of the records needs none before a `TXN_FIRST`: context records may be dropped. The first format description
+/// after a crash that may have cost the log transactions has the flag [`RecordFlags::AFTER_CRASH`].
 #[derive(derive_more::Debug)]
 #[debug("BinlogCapture")]
 pub struct BinlogCapture {
@@ -51,6 +53,7 @@ impl BinlogCapture {
     ) -> Result<Self, Failure> {
         let pipeline = Box::new(CapturePipeline {
             transactions: CommittedStream::new(LogStream::open(endpoint, options, from).await?),
+            crashes: CrashDetector::new(from.clone()),
             inspector: StatementInspector::default(),
             pending_statement: None,
         });
@@ -67,6 +70,7 @@ impl BinlogCapture {
 /// Reads committed transactions, and puts a record of its indirect writes before each DML statement.
 struct CapturePipeline {
     transactions: CommittedStream,
+    crashes: CrashDetector,
     inspector: StatementInspector,
     /// The statement to emit next, after the record of its indirect writes.
     pending_statement: Option<CapturedRecord>,
@@ -79,6 +83,13 @@ impl CapturePipeline {
         }
 
         let mut record = self.transactions.next().await?;
+        if record.flags.has(RecordFlags::CONTEXT) {
+            if Box::pin(self.crashes.follows_crash(&record, self.transactions.log())).await? {
+                record.flags = record.flags.with(RecordFlags::AFTER_CRASH);
+            }
+            return Ok(record);
+        }
+
         let kind = record.payload.get(KIND_OFFSET).copied().unwrap_or_default();
         if event_kind::role(kind) != event_kind::EventRole::Statement {
             return Ok(record);

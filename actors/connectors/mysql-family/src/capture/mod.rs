@@ -8,6 +8,7 @@
 //! read from the catalog and are checked against the log. [`current_position`] and [`check_position`] query a server
 //! about its log.
 
+mod crashes;
 mod decoder;
 mod dump;
 mod event;

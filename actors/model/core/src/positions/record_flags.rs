@@ -26,6 +26,8 @@ impl RecordFlags {
     /// State that later records need (for example a format description); not part of a transaction, repeated by the source
     /// after every reconnect, and never stored.
     pub const CONTEXT: Self = Self(16);
+    /// Only with `CONTEXT`: the source crashed here, and its log may lack transactions that its tables have.
+    pub const AFTER_CRASH: Self = Self(32);
 
     /// Whether all bits of `other` are set.
     pub const fn has(self, other: Self) -> bool {
@@ -66,6 +68,7 @@ impl fmt::Debug for RecordFlags {
             (Self::TXN_ABORT, "ABORT"),
             (Self::HEARTBEAT, "HEARTBEAT"),
             (Self::CONTEXT, "CONTEXT"),
+            (Self::AFTER_CRASH, "AFTER_CRASH"),
         ];
         f.debug_set()
             .entries(

@@ -198,3 +198,22 @@ async fn question_marks_in_a_definition_cost_no_scan() {
     let rows_read: u64 = counters.iter().map(|(_, count)| count).sum();
     assert!(rows_read < 5_000, "{rows_read} rows were read");
 }
+
+#[tokio::test]
+async fn a_key_prefix_keeps_its_column_when_another_moves() {
+    let statements = [
+        "CREATE TABLE t (k TEXT NOT NULL, id INT NOT NULL, state INT, UNIQUE KEY (k(20), id))",
+        "ALTER TABLE t MODIFY state INT FIRST",
+    ];
+    let (_server, mut conn, info) = start(ServerKind::SeekDb, &statements).await;
+
+    let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+    let tables = catalog.load_tables(&[TableName::new("d", "t")]).await.unwrap();
+
+    let table = &tables[0];
+    let parts = table.keys[0].parts.iter();
+    let parts: Vec<_> = parts
+        .map(|part| (table.columns[part.column.unwrap()].name.as_str(), part.prefix))
+        .collect();
+    assert_eq!(parts, [("k", Some(20)), ("id", None)]);
+}

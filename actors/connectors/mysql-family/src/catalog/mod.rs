@@ -6,6 +6,7 @@ mod column_default;
 mod column_type;
 mod definitions;
 mod key_layout;
+mod key_prefixes;
 mod members;
 mod objects;
 mod programs;

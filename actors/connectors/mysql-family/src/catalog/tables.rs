@@ -183,6 +183,7 @@ impl Catalog<'_> {
                 name.database.clone()
             };
             let mut table = self.assemble(TableName::new(database, actual), all).await?;
+            Box::pin(self.correct_key_prefixes(&mut table)).await?;
             match all.unreadable_columns(&table.name) {
                 columns if columns.is_empty() => {
                     unreadable.extend(Box::pin(self.restore_members(&mut table)).await?);

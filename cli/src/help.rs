@@ -23,7 +23,7 @@ const TOP: &Sections = &[
 const PROJECT: &Sections = &[
     (
         "Everyday",
-        "create start list show watch wait verify switchover pause resume release delete",
+        "create start list show watch wait verify switchover hand-over pause resume release delete",
     ),
     ("Prepare", "validate preview from-debezium export copy template"),
     (

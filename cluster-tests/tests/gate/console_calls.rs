@@ -17,7 +17,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "ListWriterSessions",
         "for a client that holds traffic, which the console cannot",
     ),
-    ("HandOver", "for `migrate`; the console has the switchover"),
+    ("HandOver", "for the command line; the console has the switchover"),
     ("CreateLabel", "for OMS's clients; LabelProject creates labels"),
 ];
 

@@ -1,9 +1,9 @@
-//! What `migrate` does for applications that move without a switchover.
+//! What `migrate` and `project release` do for applications that move without a switchover.
 
-use oms_testbed::ServerKind;
+use oms_testbed::{Scenario, ServerKind, ServerOptions};
 
 use super::migration::Servers;
-use crate::operations::sql;
+use crate::{ddl::table_states::value, operations::sql, usage::stop_advice::ends};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn counters_are_raised_and_definers_kept_or_named() {
@@ -47,4 +47,42 @@ async fn counters_are_raised_and_definers_kept_or_named() {
     .await;
     migration.migrate(&["--release", "--yes"], 0).await;
     assert_eq!(servers.values(counter).await, ["201", "201"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_raises_counters_and_a_refused_one_is_left_to_the_user() {
+    let scenario = Scenario::start_with(
+        ServerKind::MariaDb,
+        ServerOptions::source(),
+        ServerKind::MariaDb,
+        ServerOptions::source(),
+    );
+    let scenario = Box::pin(scenario).await.unwrap();
+    let account = format!("'{}'@'%'", scenario.destination.oms_user());
+    let grant = format!("GRANT ALL PRIVILEGES ON *.* TO {account}");
+    sql(&scenario.destination, &[&grant]).await;
+    let setup = [
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT AUTO_INCREMENT PRIMARY KEY)",
+    ];
+    sql(&scenario.source, &setup).await;
+    scenario.launch(scenario.spec(&["d"])).await.unwrap();
+    ends(0, &scenario, "project watch test --until verified --timeout 2m");
+    ends(0, &scenario, "project pause test");
+    sql(
+        &scenario.source,
+        &["BEGIN", "INSERT INTO d.t VALUES (100)", "ROLLBACK"],
+    )
+    .await;
+
+    // The counter of a table that is not there cannot be raised.
+    sql(&scenario.destination, &["RENAME TABLE d.t TO d.away"]).await;
+    let said = ends(5, &scenario, "project hand-over test");
+    assert!(said.contains("AUTO_INCREMENT = 101"), "{said}");
+    sql(&scenario.destination, &["RENAME TABLE d.away TO d.t"]).await;
+
+    ends(0, &scenario, "project release test --yes --watch");
+    let counter =
+        "SELECT auto_increment FROM information_schema.tables WHERE table_schema = 'd' AND table_name = 't'";
+    assert_eq!(value(&scenario.destination, counter).await, "101");
 }

@@ -4,7 +4,6 @@ mod attachment;
 mod background;
 mod chain;
 mod control;
-mod handover;
 mod options;
 mod other_schemas;
 mod plan;

@@ -11,12 +11,12 @@ use oms_types::{ErrorCode, codes};
 use super::{
     MigrateArgs,
     chain::ProjectChain,
-    handover, other_schemas,
+    other_schemas,
     plan::{MigrationEndpoint, MigrationPlan, PROJECT},
 };
 use crate::{
     client::Context,
-    commands::project::{ResumeDecisionArgs, resume_confirmed, switchover_of},
+    commands::project::{ResumeDecisionArgs, handover, resume_confirmed, switchover_of},
     confirm::{can_ask, confirm},
     error::CliError,
     exit::Exit,

@@ -9,7 +9,7 @@ use oms_proto::v1::{
 };
 use serde::Serialize;
 
-use crate::{client::Context, error::CliError, output::amount};
+use crate::{client::Context, commands::project::handover::task_lines, error::CliError, output::amount};
 
 /// Names that a line gives as examples.
 const MAX_EXAMPLES: usize = 3;
@@ -91,23 +91,6 @@ fn kind_and_object(name: ItemName) -> (String, String) {
         Some(object) => (kind.replace('-', " "), object),
         None => ("item".to_owned(), kind),
     }
-}
-
-/// A line for each task of a handover, with all objects that share it.
-fn task_lines(tasks: &[SwitchoverItem]) -> Vec<String> {
-    let mut names: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
-    for task in tasks {
-        names
-            .entry((&task.what, &task.statement))
-            .or_default()
-            .push(&task.name);
-    }
-
-    let line = |((what, statement), names): ((&str, &str), Vec<&str>)| match statement {
-        "" => format!("{}: {what}", names.join(", ")),
-        _ => format!("{}: {what}: {}", names.join(", "), statement.trim_end()),
-    };
-    names.into_iter().map(line).collect()
 }
 
 impl ClosingReport {

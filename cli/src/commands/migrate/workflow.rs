@@ -7,7 +7,7 @@ use oms_proto::v1::{NextStep, Project, ProjectSpec, SwitchoverState};
 use super::{
     MigrateArgs,
     chain::{ProjectChain, has_switched_over},
-    handover, options,
+    options,
     plan::MigrationPlan,
     project::{self, follow_args},
     reconcile,
@@ -18,7 +18,7 @@ use crate::{
     client::Context,
     commands::{
         assess::blockers,
-        project::{SwitchoverDriver, explain_prechecks, switchover_of},
+        project::{SwitchoverDriver, explain_prechecks, handover, switchover_of},
     },
     error::CliError,
     exit::Exit,

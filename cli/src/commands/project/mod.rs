@@ -5,6 +5,7 @@ pub(super) mod conflicts;
 mod ddl;
 mod emergency;
 mod from_debezium;
+pub(super) mod handover;
 mod inspect;
 mod lifecycle;
 mod logs;
@@ -123,7 +124,12 @@ pub(crate) enum ProjectCommand {
     Rebuild(recopy::RebuildArgs),
     /// Capture from the present on, after the source went back in time or lost its log, where `recopy --all` is refused
     RestartCapture(recopy::RestartCaptureArgs),
-    /// End a project for good: its components and captured changes are removed, the data stays
+    /// Raise the destination's counters and sequences to the source's, before applications move without a switchover
+    HandOver {
+        /// Name or id
+        name: String,
+    },
+    /// End a project for good: its components and captured changes are removed, the data stays. Without a switchover, it first does what `hand-over` does
     Release {
         /// Name or id
         name: String,
@@ -352,6 +358,7 @@ async fn dispatch(command: ProjectCommand, context: &Context) -> Result<Exit, Cl
         C::Repair(arguments) => recopy::repair(context, arguments).await,
         C::RestartCapture(arguments) => recopy::restart_capture(context, arguments).await,
         C::Recopy(arguments) => recopy::recopy(context, arguments).await,
+        C::HandOver { name } => handover::hand_over(context, &name).await,
         C::Release {
             name,
             force,

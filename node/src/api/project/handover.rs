@@ -35,7 +35,19 @@ impl ProjectApi {
         ProjectEnds::open(&*self.0.wiring, &state, record)?
             .refuse_moved_address()
             .await?;
-        let objects = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?.server_objects()?;
+
+        // ALTER TABLE would stop a project that passes the destination's changes on.
+        let mut databases = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+        let is_passed_on = state
+            .projects()
+            .filter(|other| other.source_id == record.destination_id)
+            .filter_map(|other| other.public.as_ref())
+            .any(|other| !matches!(other.state(), ProjectState::Finished | ProjectState::Released));
+        if is_passed_on {
+            databases.note_destination_reader();
+        }
+
+        let objects = databases.server_objects()?;
         objects.hand_over().await
     }
 }

@@ -166,6 +166,28 @@ async fn a_child_that_crosses_its_parents_delete_is_recorded_if_its_site_is_remo
 }
 
 #[tokio::test]
+async fn an_update_brings_no_row_back_under_a_parent_that_is_gone() {
+    let mut group = Group::new(2, by_column(ConflictRule::LastWriter), Algorithm::Versions).await;
+    let rows = [
+        (USERS, 1, Some([1, 0])),
+        (USERS, 2, Some([2, 0])),
+        (POSTS, 1, Some([1, 0])),
+    ];
+    group.sites[0].write(0, &rows);
+    group.settle().await;
+
+    group.sites[0].write(1, &[(USERS, 2, None)]);
+    group.sites[1].write(2, &[(POSTS, 1, Some([2, 0]))]);
+    group.deliver(0, 1).await;
+    group.sites[0].write(3, &[(POSTS, 1, Some([1, 7]))]);
+    group.settle().await;
+
+    for site in &group.sites {
+        assert_eq!(site.get(POSTS, 1), None, "at {}", site.id);
+    }
+}
+
+#[tokio::test]
 async fn a_reference_refuses_a_crossing_delete_and_its_cascade() {
     let mut group = group(ConflictRule::LastWriter).await;
     group.sites[1].write(1, &[(REPLIES, 1, Some([1, 0]))]);

@@ -171,8 +171,14 @@ impl Resolver {
             .as_ref()
             .map_or(outcome != Outcome::Keep, |columns| !columns.is_empty());
         // The history does not have the values of all writes, so sites may revive a row differently.
-        if row.is_none() && decided.is_some() && met.versions.has_crossed_set(stamp) {
+        if row.is_none()
+            && let Some(revived) = &decided
+            && met.versions.has_crossed_set(stamp)
+        {
             self.correct(write.id, None)?;
+            if stamp.kind == WriteKind::Application {
+                self.note_merged_child(change.table, revived, write.image)?;
+            }
         }
 
         if let Some(locked) = self.rows.get_mut(&write.id) {

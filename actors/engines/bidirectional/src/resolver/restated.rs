@@ -1,4 +1,4 @@
-//! Settles the rows that corrections bring without their parents.
+//! Settles the rows that corrections or merges bring without their parents.
 //!
 //! A correction states a row as its site had it, which may be before a parent's delete had arrived there.
 
@@ -16,6 +16,8 @@ use crate::{table::project, tables::ForeignKey};
 pub(super) struct RestatedChild {
     former: Option<Row>,
     row: Row,
+    /// The row is a merge of writes, so not even a key without an action has been checked for it.
+    is_merged: bool,
 }
 
 /// By table.
@@ -24,7 +26,8 @@ pub(super) type RestatedChildren = BTreeMap<u32, Vec<RestatedChild>>;
 impl RestatedChild {
     fn has_new_parent(&self, key: &ForeignKey) -> bool {
         let is_other = |former: &Row| key.reference_of(former) != key.reference_of(&self.row);
-        key.on_delete.is_some() && key.is_set(&self.row) && self.former.as_ref().is_none_or(is_other)
+        let is_unchecked = key.on_delete.is_some() || self.is_merged;
+        is_unchecked && key.is_set(&self.row) && self.former.as_ref().is_none_or(is_other)
     }
 
     /// Whether the row was as the action leaves it.
@@ -41,7 +44,33 @@ impl Resolver {
         former: Option<&Row>,
         row: &Row,
     ) -> Result<(), Failure> {
-        let mut columns = self.tables.cascaded_columns(table);
+        self.note_child(table, former, row, false)
+    }
+
+    /// Notes a row that a write brings back, if it returns with the reference of another write. No site has had that version,
+    /// so none would notice that its parent is gone.
+    pub(super) fn note_merged_child(
+        &mut self,
+        table: u32,
+        revived: &Row,
+        written: &Row,
+    ) -> Result<(), Failure> {
+        let is_merged = |key: &ForeignKey| key.reference_of(revived) != key.reference_of(written);
+        if !self.tables.parents(table).any(is_merged) {
+            return Ok(());
+        }
+        self.note_child(table, None, revived, true)
+    }
+
+    fn note_child(
+        &mut self,
+        table: u32,
+        former: Option<&Row>,
+        row: &Row,
+        is_merged: bool,
+    ) -> Result<(), Failure> {
+        let keys = self.tables.parents(table);
+        let mut columns: Vec<usize> = keys.flat_map(|key| key.columns.clone()).collect();
         if columns.is_empty() || self.is_joining {
             return Ok(());
         }
@@ -50,6 +79,7 @@ impl Resolver {
         let restated = RestatedChild {
             former: former.map(|former| project(former, &columns)).transpose()?,
             row: project(row, &columns)?,
+            is_merged,
         };
         if self.tables.parents(table).any(|key| restated.has_new_parent(key)) {
             self.restated_children.entry(table).or_default().push(restated);

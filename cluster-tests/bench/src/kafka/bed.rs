@@ -63,7 +63,7 @@ pub(super) fn tables(prefix: &str) -> Vec<String> {
     (1..=TABLES).map(|n| format!("{prefix}sbtest{n}")).collect()
 }
 
-pub(super) fn table_rows(rows: u64) -> u32 {
+fn table_rows(rows: u64) -> u32 {
     u32::try_from(rows).unwrap_or(TABLE_ROWS).clamp(1_000, TABLE_ROWS)
 }
 

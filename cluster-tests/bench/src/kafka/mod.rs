@@ -1,5 +1,6 @@
 //! Benchmarks publishing a backlog to Kafka topics.
 
+mod backlog;
 mod bed;
 mod from_oceanbase;
 mod performance_tool;
@@ -60,13 +61,13 @@ pub async fn kafka(
     if options.wants(DEBEZIUM_3) {
         results.extend(Box::pin(contest(options, true, MessageDialect::Debezium3, progress)).await?);
     }
-    if options.wants(from_oceanbase::CASE) {
+    let oceanbase_cases = from_oceanbase::CASES.map(|(case, _)| case);
+    if oceanbase_cases.iter().any(|case| options.wants(case)) {
         results.extend(Box::pin(from_oceanbase::contest(options, progress)).await?);
     }
     ensure!(
         !results.is_empty(),
-        "cases are {RATE:?}, {MEMORY:?}, {DEBEZIUM_3:?}, {LIMIT:?} and {:?}",
-        from_oceanbase::CASE
+        "cases are {RATE:?}, {MEMORY:?}, {DEBEZIUM_3:?}, {LIMIT:?} and {oceanbase_cases:?}"
     );
     Ok(results)
 }

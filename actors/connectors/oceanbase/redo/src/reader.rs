@@ -20,14 +20,11 @@ use crate::stream::{Share, Stream};
 use crate::transport::{Connector, Network};
 use crate::{Gap, GapCause, RedoError, ResumePoint, StreamId, Topology, Transaction, start};
 
-// The bounds of a reader's memory. Up to two answers of a server come on top.
+// The bounds of a reader's memory. Up to three answers of a server come on top.
 const KEY_BYTES: usize = 16 << 20;
 const UNREAD_BYTES: usize = 40 << 20;
 const OPEN_TRANSACTIONS: usize = 40_000;
 const WAITING_PARTS: usize = 150_000;
-
-/// An answer of this size shows a backlog, so the stream is not stalled.
-const BACKLOG_BYTES: usize = 256 << 10;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// Under load, the next commit comes sooner than this, and the log need not be advanced.
@@ -66,7 +63,8 @@ impl Default for ReaderConfig {
 
 /// Reads a tenant's committed transactions in the order of their SCNs.
 ///
-/// It works only while one of its methods is awaited. Drop it after an error, and after a call that was not awaited to its end.
+/// It works only while one of its methods is awaited, except that it fetches one answer ahead in a backlog. Drop it after an error,
+/// and after a call that was not awaited to its end.
 #[derive(Debug)]
 pub struct RedoReader {
     servers: Servers,
@@ -265,8 +263,9 @@ impl RedoReader {
         let progress = stream.progress();
         self.merge.set_progress(id, progress);
 
+        let backlog_answers = fetched.map_or(0, |_| stream.backlog_answers);
         let has_advanced = progress_before < target_scn && progress > progress_before;
-        if has_advanced || fetched.is_some_and(|bytes| bytes >= BACKLOG_BYTES) {
+        if has_advanced || backlog_answers > 0 {
             wait.last_progress = Instant::now();
         }
 
@@ -275,8 +274,21 @@ impl RedoReader {
             self.streams.remove(&id);
         } else if fetched == Some(0) {
             self.pause(target_scn, wait).await;
+        } else if backlog_answers > 1 {
+            // The first answer is often all that a reader needs.
+            self.prefetch(id);
         }
         Ok(())
+    }
+
+    /// Lets the server send a stream's next groups while the last ones are decoded. Only one stream does so at a time, which bounds
+    /// the memory.
+    fn prefetch(&mut self, id: StreamId) {
+        if !self.streams.values().any(Stream::has_prefetch)
+            && let Some(stream) = self.streams.get_mut(&id)
+        {
+            stream.prefetch(&mut self.servers);
+        }
     }
 
     /// Waits at the log's end.

@@ -7,7 +7,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::transport::{Answer, Connection, Connector, Failure, Request};
 use crate::{RedoError, Replica, StreamId, Topology};
@@ -33,7 +35,7 @@ pub(crate) struct Servers {
     #[debug(skip)]
     connector: Arc<dyn Connector>,
     #[debug(skip)]
-    connections: HashMap<Address, Box<dyn Connection>>,
+    by_address: HashMap<Address, Server>,
     timeout: Duration,
 }
 
@@ -42,7 +44,7 @@ impl Servers {
         Self {
             topology,
             connector,
-            connections: HashMap::new(),
+            by_address: HashMap::new(),
             timeout,
         }
     }
@@ -84,29 +86,61 @@ impl Servers {
             .map_err(|_| RedoError::Topology(format!("no answer within {:?}", self.timeout)))?
     }
 
-    async fn ask(
-        &mut self,
-        replica: &Replica,
-        stream: StreamId,
-        reached_scn: u64,
-        request: &Request<'_>,
-    ) -> Result<Answer, Failure> {
+    fn server(&mut self, replica: &Replica) -> Server {
+        let server = self.by_address.entry(address(replica)).or_insert_with(|| Server {
+            address: address(replica),
+            connector: self.connector.clone(),
+            connection: Arc::default(),
+            timeout: self.timeout,
+        });
+        server.clone()
+    }
+}
+
+/// A handle to the connection to one server. Requests take turns.
+#[derive(Clone)]
+struct Server {
+    address: Address,
+    connector: Arc<dyn Connector>,
+    connection: Arc<Mutex<Option<Box<dyn Connection>>>>,
+    timeout: Duration,
+}
+
+impl Server {
+    async fn ask(self, stream: StreamId, reached_scn: u64, request: &Request<'_>) -> Result<Answer, Failure> {
         let limit = self.timeout;
+        let (host, port) = &self.address;
+        let mut idle = self.connection.lock().await;
+
         let exchange = async {
             // The connection is put back only in a known state.
-            let mut connection = match self.connections.remove(&address(replica)) {
+            let mut connection = match idle.take() {
                 Some(connection) => connection,
-                None => self.connector.connect(&replica.host, replica.port).await?,
+                None => self.connector.connect(host, *port).await?,
             };
             let result = connection.ask(stream, reached_scn, request).await;
             if matches!(result, Ok(_) | Err(Failure::NotReady(_) | Failure::Gone(_))) {
-                self.connections.insert(address(replica), connection);
+                *idle = Some(connection);
             }
             result
         };
-        timeout(limit, exchange)
-            .await
-            .unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {limit:?}"))))
+        let answered = timeout(limit, exchange).await;
+        answered.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {limit:?}"))))
+    }
+}
+
+/// A request for groups that runs while the groups before them are decoded.
+#[derive(Debug)]
+struct Prefetch {
+    address: Address,
+    lsn: u64,
+    running: AbortOnDropHandle<Result<Answer, Failure>>,
+}
+
+impl Prefetch {
+    async fn answer(self) -> Result<Answer, Failure> {
+        let joined = self.running.await;
+        joined.unwrap_or_else(|error| Err(Failure::Lost(error.to_string())))
     }
 }
 
@@ -118,6 +152,7 @@ pub(crate) struct ReplicaCircle {
     replicas: Vec<Replica>,
     reached_scn: u64,
     idle_since: Option<Instant>,
+    prefetch: Option<Prefetch>,
 }
 
 impl ReplicaCircle {
@@ -127,6 +162,7 @@ impl ReplicaCircle {
             replicas: Vec::new(),
             reached_scn,
             idle_since: None,
+            prefetch: None,
         }
     }
 
@@ -141,6 +177,27 @@ impl ReplicaCircle {
     /// Notes the SCN that has been read, by which a server finds the log in its archive.
     pub(crate) fn reached(&mut self, scn: u64) {
         self.reached_scn = self.reached_scn.max(scn);
+    }
+
+    /// Asks the current replica for the groups from an LSN on, in a task. [`Self::ask`] takes the outcome as that replica's.
+    pub(crate) fn prefetch(&mut self, servers: &mut Servers, lsn: u64) {
+        let Some(replica) = self.replicas.first() else {
+            return;
+        };
+        let server = servers.server(replica);
+        let stream = self.stream;
+        let reached_scn = self.reached_scn;
+
+        let asking = async move { server.ask(stream, reached_scn, &Request::Groups { lsn }).await };
+        self.prefetch = Some(Prefetch {
+            address: address(replica),
+            lsn,
+            running: AbortOnDropHandle::new(tokio::spawn(asking)),
+        });
+    }
+
+    pub(crate) fn has_prefetch(&self) -> bool {
+        self.prefetch.is_some()
     }
 
     /// Asks the replicas in turn until one answers. Failures that may pass are retried until the timeout.
@@ -189,7 +246,23 @@ impl ReplicaCircle {
         while failures.len() < self.replicas.len()
             && let Some(replica) = self.replicas.first()
         {
-            match servers.ask(replica, self.stream, self.reached_scn, request).await {
+            // A request for earlier groups leaves the prefetch for later.
+            let reached = self
+                .prefetch
+                .take_if(|prefetch| matches!(request, Request::Groups { lsn } if *lsn >= prefetch.lsn));
+            let fitting = reached
+                .filter(|prefetch| prefetch.lsn == request.lsn() && prefetch.address == address(replica));
+            let answered = match fitting {
+                Some(prefetch) => prefetch.answer().await,
+                None => {
+                    servers
+                        .server(replica)
+                        .ask(self.stream, self.reached_scn, request)
+                        .await
+                }
+            };
+
+            match answered {
                 Ok(answer) => {
                     self.leave_if_idle(answer.bytes.is_empty());
                     return Ok(answer);

@@ -16,6 +16,9 @@ use crate::merge::{ENDED, Merge};
 use crate::replicas::{ReplicaCircle, Servers};
 use crate::transport::Request;
 
+/// An answer of this size shows a backlog.
+const BACKLOG_BYTES: usize = 256 << 10;
+
 /// A stream's share of the reader's memory.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Share {
@@ -34,6 +37,8 @@ pub(crate) struct Stream {
     is_offline: bool,
     /// Fetched groups from the chain's LSN on.
     unread: Option<Unread>,
+    /// How many of the last answers in a row have shown a backlog.
+    pub(crate) backlog_answers: u64,
 }
 
 #[derive(Debug)]
@@ -54,6 +59,7 @@ impl Stream {
             is_normal: true,
             is_offline: false,
             unread: None,
+            backlog_answers: 0,
         }
     }
 
@@ -92,12 +98,27 @@ impl Stream {
         };
 
         let allocated = answer.bytes.len();
+        self.backlog_answers = match allocated {
+            BACKLOG_BYTES.. => self.backlog_answers + 1,
+            _ => 0,
+        };
         self.unread = (allocated > 0).then_some(Unread {
             groups: answer.bytes,
             dialect: answer.dialect,
             allocated,
         });
         Ok(allocated)
+    }
+
+    /// Begins to fetch the groups after the unread ones.
+    pub(crate) fn prefetch(&mut self, servers: &mut Servers) {
+        let unread_bytes = self.unread.as_ref().map_or(0, |unread| unread.groups.len());
+        let lsn = self.chain.lsn.saturating_add(unread_bytes as u64);
+        self.replicas.prefetch(servers, lsn);
+    }
+
+    pub(crate) fn has_prefetch(&self) -> bool {
+        self.replicas.has_prefetch()
     }
 
     /// Decodes one fetched group, and gives the merge the parts that it commits.

@@ -103,6 +103,18 @@ impl History {
         history.end()
     }
 
+    /// Transactions that commit one after another, each with an entry of 400 kB.
+    pub(super) fn serial(transactions: usize) -> Self {
+        let mut history = Self::new();
+        let stream = StreamId(1001);
+        for _ in 0..transactions {
+            let mut transaction = history.begin(stream, USER_TABLET);
+            history.write(&mut transaction, stream, USER_TABLET, 100, 4_000);
+            history.commit_step(&mut transaction);
+        }
+        history.end()
+    }
+
     fn normal(&self) -> Vec<StreamId> {
         self.streams.last().unwrap().1.clone()
     }

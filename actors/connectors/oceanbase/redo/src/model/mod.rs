@@ -4,7 +4,9 @@ mod history;
 mod log;
 mod servers;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -88,6 +90,32 @@ async fn a_moved_commit_keeps_the_rows_of_its_own_entry() {
     let mut reader = open(&Servers::reliable(history), 0).await.unwrap();
 
     assert_eq!(read(&mut reader, end_scn).await.unwrap(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_fetched_one_answer_ahead_and_nothing_twice() {
+    let history = History::serial(8);
+    let expected = history.committed.clone();
+    let end_scn = history.end_scn;
+    let servers = Servers::with_answers_of(history, 300_000);
+    let mut reader = open(&servers, 0).await.unwrap();
+    let answers = || {
+        let served = servers.served.lock();
+        served
+            .iter()
+            .filter(|(stream, _)| *stream == StreamId(1001))
+            .count()
+    };
+
+    // Each answer ends with a large entry, so the third commit is in the fourth.
+    let mut found = read(&mut reader, expected[2].scn).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(answers(), 5);
+
+    found.extend(read(&mut reader, end_scn).await.unwrap());
+    assert_eq!(found, expected);
+    let served = servers.served.lock();
+    assert_eq!(BTreeSet::from_iter(served.iter()).len(), served.len());
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,6 +19,10 @@ pub(super) struct Servers {
     history: History,
     faults: Option<Mutex<Faults>>,
     deleted: Mutex<BTreeSet<StreamId>>,
+    /// The size at which a reliable replica ends an answer.
+    answer_bytes: u64,
+    /// The stream and LSN of each answer with groups.
+    pub(super) served: Mutex<Vec<(StreamId, u64)>>,
 }
 
 struct Faults {
@@ -30,10 +34,16 @@ struct Faults {
 
 impl Servers {
     pub(super) fn reliable(history: History) -> Arc<Self> {
+        Self::with_answers_of(history, ANSWER_BYTES)
+    }
+
+    pub(super) fn with_answers_of(history: History, answer_bytes: u64) -> Arc<Self> {
         Arc::new(Self {
             history,
             faults: None,
             deleted: Mutex::default(),
+            answer_bytes,
+            served: Mutex::default(),
         })
     }
 
@@ -47,6 +57,8 @@ impl Servers {
             history,
             faults: Some(faults.into()),
             deleted: Mutex::default(),
+            answer_bytes: ANSWER_BYTES,
+            served: Mutex::default(),
         })
     }
 
@@ -126,7 +138,7 @@ impl Connection for ReplicaConnection {
             Some(faults) => faults.lock().arrived_groups(self.port, stream, first)?,
             None => log
                 .groups
-                .partition_point(|(lsn, _)| *lsn < request.lsn() + ANSWER_BYTES),
+                .partition_point(|(lsn, _)| *lsn < request.lsn() + self.servers.answer_bytes),
         };
 
         let mut answer = Answer::new(Dialect::Ce, bytes::Bytes::new());
@@ -141,6 +153,10 @@ impl Connection for ReplicaConnection {
                 let located = log.groups.partition_point(|(_, group_scn)| *group_scn < scn);
                 answer.located_lsn = Some(log.lsn_of(located));
             }
+        }
+
+        if matches!(request, Request::Groups { .. }) && !answer.bytes.is_empty() {
+            self.servers.served.lock().push((stream, request.lsn()));
         }
         Ok(answer)
     }

@@ -78,7 +78,8 @@ pub struct RedoReader {
 
 /// The timers of one call of [`RedoReader::next`].
 struct Wait {
-    last_progress: Instant,
+    /// The time of the first fetch since the last progress.
+    stalled_since: Option<Instant>,
     pause: Duration,
     next_advance: Option<Instant>,
 }
@@ -134,7 +135,7 @@ impl RedoReader {
     /// See [`RedoError`]. Everything up to [`progress`](Self::progress) has been emitted.
     pub async fn next(&mut self, until_scn: u64) -> Result<Option<Transaction>, RedoError> {
         let mut wait = Wait {
-            last_progress: Instant::now(),
+            stalled_since: None,
             pause: FIRST_PAUSE,
             next_advance: None,
         };
@@ -237,7 +238,8 @@ impl RedoReader {
             .min_by_key(|(_, stream)| stream.read_scn())
             .ok_or_else(|| RedoError::Topology("no stream is left to read".to_owned()))?;
 
-        let is_overdue = !stream.has_unread() && wait.last_progress.elapsed() > self.servers.timeout();
+        let is_overdue = !stream.has_unread()
+            && wait.stalled_since.get_or_insert_with(Instant::now).elapsed() > self.servers.timeout();
         if is_overdue || self.merge.waiting_parts() > WAITING_PARTS {
             let reason = if stream.read_scn() < target_scn {
                 "it has no later entry"
@@ -266,7 +268,7 @@ impl RedoReader {
         let backlog_answers = fetched.map_or(0, |_| stream.backlog_answers);
         let has_advanced = progress_before < target_scn && progress > progress_before;
         if has_advanced || backlog_answers > 0 {
-            wait.last_progress = Instant::now();
+            wait.stalled_since = None;
         }
 
         if progress == ENDED {

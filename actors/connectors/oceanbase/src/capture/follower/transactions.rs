@@ -6,10 +6,7 @@
 //! shown that no other lies before the new SCN. No transaction is emitted before the log has passed the test of
 //! [`super::trust`].
 
-use std::collections::HashMap;
-
 use oms_core::{ChangeDetection, ContinuityProof, ScnProof, codes};
-use oms_redo::TabletId;
 
 use super::{
     Follower, PollOutcome,
@@ -21,7 +18,7 @@ use crate::capture::{
     abort::PollAbort,
     redo::{
         ScanReason, log_start,
-        transactions::{CaptureTables, Commit, CommitTotals, TabletScope, TransactionError},
+        transactions::{CaptureTables, Commit, CommitTotals, TabletScope, TabletScopes, TransactionError},
     },
     scan::probe::PolledScope,
     tenant::{layout::CapturedLayout, record_encoder::RecordEncoder},
@@ -145,9 +142,9 @@ impl Follower<'_> {
         known: &CapturedLayout,
         scopes: &[PolledScope],
         present_layout: &CapturedLayout,
-    ) -> HashMap<TabletId, TabletScope> {
+    ) -> TabletScopes {
         let is_unchanged = known.checksum() == present_layout.checksum();
-        let mut tablets = HashMap::new();
+        let mut tablets = TabletScopes::default();
         for (index, polled) in scopes.iter().enumerate() {
             let name = &polled.scope.table.name;
             if !self.added_tables.contains(name) {
@@ -165,7 +162,7 @@ impl Follower<'_> {
         &mut self,
         to: u64,
         scopes: &mut [PolledScope],
-        tablets: &HashMap<TabletId, TabletScope>,
+        tablets: &TabletScopes,
     ) -> Result<Option<Gap>, PollAbort> {
         if let Some(unknown) = scopes.iter().find(|polled| polled.storage.tablets.is_empty()) {
             return Ok(Some(
@@ -204,7 +201,7 @@ impl Follower<'_> {
         &mut self,
         commit: Commit,
         scopes: &mut [PolledScope],
-        tablets: &HashMap<TabletId, TabletScope>,
+        tablets: &TabletScopes,
     ) -> Result<Option<Gap>, PollAbort> {
         let Some(stream) = &mut self.transactions else {
             return Ok(None);

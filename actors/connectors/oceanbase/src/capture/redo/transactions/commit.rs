@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use foldhash::fast::RandomState;
 use oms_core::Gtid;
 use oms_redo::{Changes, RedoError, RowOperation, TabletId, Transaction};
 
 use super::{
-    CaptureTables, TabletScope, TransactionError,
+    CaptureTables, TabletScopes, TransactionError,
     completion::RowCompletion,
     decoded_change::DecodedChange,
     key_order::{BeyondWindow, KeyOrder},
@@ -22,7 +23,7 @@ const TABLE_RANK: u8 = 1;
 #[derive(Debug, Default)]
 pub(crate) struct CommitTotals {
     /// Inserts less deletes, by the index of the scope.
-    pub(crate) growth: HashMap<usize, i64>,
+    pub(crate) growth: HashMap<usize, i64, RandomState>,
     /// Whether the last change is an insert or update.
     pub(crate) ends_with_write: bool,
 }
@@ -167,7 +168,7 @@ impl Commit {
 fn sorted_changes(
     transaction: Transaction,
     journal: Option<&LinkJournal>,
-    tablets: &HashMap<TabletId, TabletScope>,
+    tablets: &TabletScopes,
 ) -> Result<Changes, TransactionError> {
     let rank = |tablet: TabletId| match journal {
         Some(journal) if journal.has(tablet) => Some(JOURNAL_RANK),
@@ -202,7 +203,7 @@ fn put_in_order(
 
 impl CommitTotals {
     /// Counts rows that are not emitted.
-    fn count(&mut self, changes: Changes, tablets: &HashMap<TabletId, TabletScope>) -> Result<(), RedoError> {
+    fn count(&mut self, changes: Changes, tablets: &TabletScopes) -> Result<(), RedoError> {
         for change in changes {
             let row = change?.row;
             if let Some(scope) = tablets.get(&row.tablet) {

@@ -30,7 +30,7 @@ impl RowCompletion {
     pub(super) fn new(destination: Destination) -> Self {
         Self {
             destination,
-            decoders: ImageDecoders::new(),
+            decoders: ImageDecoders::default(),
             check: ImageCheck::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use foldhash::fast::RandomState;
 use mysql_async::prelude::FromRow;
 use oms_core::{
     Column, ColumnType, Failure, GeneratedKind, Row, RowBuilder, TableSchema, Value, codes, decimal_text,
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// The decoder of each scope that has changed, by the scope's index.
-pub(super) type ImageDecoders = HashMap<usize, ImageDecoder>;
+pub(super) type ImageDecoders = HashMap<usize, ImageDecoder, RandomState>;
 
 /// A column in the dictionary: its name, type, scale, default when it was added, and position in the storage's key.
 type StoredColumn = (String, u8, i32, Option<Vec<u8>>, u64);

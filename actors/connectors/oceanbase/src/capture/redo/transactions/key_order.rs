@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
+use foldhash::fast::RandomState;
 use oms_core::{Row, RowBuilder};
 
 use super::{decoded_change::RowId, unique_keys::UniqueKeys};
@@ -44,9 +45,9 @@ pub(super) struct KeyOrder {
     /// The hash of each value that was taken, with the change that took it.
     takers: BTreeSet<(u64, usize)>,
     /// The last change of each row since the first value was taken.
-    last_changes: HashMap<u64, usize>,
+    last_changes: HashMap<u64, usize, RandomState>,
     /// The deletes that an insert may join, by row key. All are of the last change's table.
-    deletes: HashMap<Row, usize>,
+    deletes: HashMap<Row, usize, RandomState>,
     last_table: u64,
     builder: RowBuilder,
 }
@@ -64,7 +65,7 @@ impl KeyOrder {
         let bytes = size_of::<Slot>() + change.size();
         if std::mem::replace(&mut self.last_table, keys.table_id) != keys.table_id && !self.deletes.is_empty()
         {
-            self.deletes = HashMap::new();
+            self.deletes = HashMap::default();
         }
 
         let change = match change {

@@ -27,6 +27,7 @@ use std::{
     path::PathBuf,
 };
 
+use foldhash::fast::RandomState;
 use oms_core::{Failure, Gtid, ProjectId};
 use oms_mysql_family::connection::Conn;
 use oms_redo::{RedoError, RedoReader, TabletId, Transaction};
@@ -91,11 +92,14 @@ pub(crate) struct TabletScope {
     pub(crate) is_readable: bool,
 }
 
+/// The scope of each captured tablet. It is looked up for every row, like the other maps that have this hasher.
+pub(crate) type TabletScopes = HashMap<TabletId, TabletScope, RandomState>;
+
 /// The captured tables, and a connection on which to query them.
 pub(crate) struct CaptureTables<'c> {
     pub(crate) conn: &'c mut Conn,
     pub(crate) scopes: &'c [PolledScope],
-    pub(crate) tablets: &'c HashMap<TabletId, TabletScope>,
+    pub(crate) tablets: &'c TabletScopes,
 }
 
 /// Reads and decodes a tenant's transactions.

@@ -18,6 +18,8 @@ use crate::capture::tenant::row_payload::DiffChange;
 const WINDOW_BYTES: usize = 16 << 20;
 /// The values and rows that are remembered, in about 170 MiB. That serves the largest transaction, if it has one key to check.
 const MAX_ENTRIES: usize = 4 << 20;
+/// The taken values that wait to be sorted.
+const MAX_UNSORTED: usize = 64 << 10;
 
 /// A change, with the index of its scope.
 pub(super) type ScopeChange = (usize, DiffChange);
@@ -35,6 +37,42 @@ struct Slot {
     bytes: usize,
 }
 
+/// The hash of each value that was taken, with the change that took it. They are sorted only once a change frees a value, which
+/// no insert does.
+#[derive(Debug, Default)]
+struct Takers {
+    sorted: BTreeSet<(u64, usize)>,
+    unsorted: Vec<(u64, usize)>,
+}
+
+impl Takers {
+    fn len(&self) -> usize {
+        self.sorted.len() + self.unsorted.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn add(&mut self, values: impl Iterator<Item = u64>, number: usize) {
+        self.unsorted.extend(values.map(|value| (value, number)));
+        if self.unsorted.len() >= MAX_UNSORTED {
+            self.sort();
+        }
+    }
+
+    fn sort(&mut self) {
+        self.sorted.extend(self.unsorted.drain(..));
+    }
+
+    /// The first change from `since` on that has taken a value.
+    fn first(&mut self, value: u64, since: usize) -> Option<usize> {
+        self.sort();
+        let mut takers = self.sorted.range((value, since)..=(value, usize::MAX));
+        takers.next().map(|(_, number)| *number)
+    }
+}
+
 /// Orders the changes of one transaction. They are numbered as they are pushed.
 #[derive(Debug, Default)]
 pub(super) struct KeyOrder {
@@ -42,8 +80,7 @@ pub(super) struct KeyOrder {
     /// The number of the first slot.
     released: usize,
     bytes: usize,
-    /// The hash of each value that was taken, with the change that took it.
-    takers: BTreeSet<(u64, usize)>,
+    takers: Takers,
     /// The last change of each row since the first value was taken.
     last_changes: HashMap<u64, usize, RandomState>,
     /// The deletes that an insert may join, by row key. All are of the last change's table.
@@ -71,7 +108,7 @@ impl KeyOrder {
         let change = match change {
             DiffChange::Insert(after) => {
                 let deleted = self.take_delete(keys, &after);
-                self.note_taken(keys.values(&after, None), number);
+                self.takers.add(keys.values(&after, None), number);
                 Some(match deleted {
                     Some(before) => DiffChange::Update { before, after },
                     None => DiffChange::Insert(after),
@@ -81,11 +118,11 @@ impl KeyOrder {
                 match self.latest_place(keys.values(&before, Some(&after)), row) {
                     Some(place) => {
                         self.delete_early(place, scope, before)?;
-                        self.note_taken(keys.values(&after, None), number);
+                        self.takers.add(keys.values(&after, None), number);
                         Some(DiffChange::Insert(after))
                     }
                     None => {
-                        self.note_taken(keys.values(&after, Some(&before)), number);
+                        self.takers.add(keys.values(&after, Some(&before)), number);
                         Some(DiffChange::Update { before, after })
                     }
                 }
@@ -120,24 +157,14 @@ impl KeyOrder {
         }
     }
 
-    fn note_taken(&mut self, values: impl Iterator<Item = u64>, number: usize) {
-        self.takers.extend(values.map(|value| (value, number)));
-    }
-
-    /// The first change from `since` on that has taken a value.
-    fn first_taker(&self, value: u64, since: usize) -> Option<usize> {
-        let mut takers = self.takers.range((value, since)..=(value, usize::MAX));
-        takers.next().map(|(_, number)| *number)
-    }
-
     /// The change before which a row must free these values, if another row has taken one since this row's last change.
-    fn latest_place(&self, values: impl Iterator<Item = u64>, row: &RowId) -> Option<usize> {
+    fn latest_place(&mut self, values: impl Iterator<Item = u64>, row: &RowId) -> Option<usize> {
         let places = values.filter_map(|value| {
             let held_since = self
                 .last_changes
                 .get(&row.checksum())
                 .map_or(0, |number| number + 1);
-            self.first_taker(value, held_since)
+            self.takers.first(value, held_since)
         });
         places.min()
     }
@@ -161,7 +188,7 @@ impl KeyOrder {
         let number = self.deletes.remove(&key)?;
         let deleted = self.slot(number)?.change.as_ref()?.1.row().clone();
 
-        let is_taken = |value: u64| self.first_taker(value, number + 1).is_some();
+        let is_taken = |value: u64| self.takers.first(value, number + 1).is_some();
         if keys.values(&deleted, None).any(is_taken) {
             return None;
         }
@@ -320,6 +347,16 @@ mod tests {
 
         let log = [(1, old, None), (2, None, other), (2, other, None), (3, None, new)];
         assert_eq!(ordered(&log), log.map(|(_, before, after)| (before, after)));
+    }
+
+    #[test]
+    fn inserts_and_updates_that_keep_their_keys_sort_nothing() {
+        let (mut order, keys) = (KeyOrder::default(), keys());
+        for id in 0..100 {
+            push(&mut order, &keys, (id, None, Some([id, id, 0]))).unwrap();
+            push(&mut order, &keys, (id, Some([id, id, 0]), Some([id, id, 1]))).unwrap();
+        }
+        assert_eq!((order.takers.sorted.len(), order.takers.len()), (0, 200));
     }
 
     #[test]

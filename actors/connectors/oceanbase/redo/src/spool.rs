@@ -92,7 +92,9 @@ impl Spool {
         let growth = self.tail.capacity() - capacity;
         let used = self.shared.memory_used.fetch_add(growth, Ordering::Relaxed) + growth;
 
-        if self.tail.len() >= PAGE_BYTES || used > self.shared.memory_budget {
+        // Half of the budget is left to short spools. One that has moved to disk follows page by page.
+        let may_be_long = self.pages.is_empty() && used <= self.shared.memory_budget / 2;
+        if used > self.shared.memory_budget || self.tail.len() >= PAGE_BYTES && !may_be_long {
             self.flush()?;
         }
         Ok(())
@@ -191,6 +193,19 @@ impl Read for SpoolReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_spool_stays_in_memory_up_to_half_of_the_budget() {
+        let shared = SpillFile::create(&std::env::temp_dir(), 8 * PAGE_BYTES).unwrap();
+        let mut spool = Spool::new(shared);
+        let page = vec![0; PAGE_BYTES];
+
+        let pages_on_disk: [usize; 6] = std::array::from_fn(|_| {
+            spool.append(&page).unwrap();
+            spool.pages.len()
+        });
+        assert_eq!(pages_on_disk, [0, 0, 0, 0, 5, 6]);
+    }
 
     #[test]
     fn interleaved_spools_keep_their_bytes_within_the_budget() {

@@ -1,8 +1,9 @@
 //! Decodes the records of a capture into log events.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Buf as _;
+use foldhash::fast::RandomState;
 use oms_core::{
     CapturedRecord, Failure, Gtid, LogDecoder, LogEvent, LoggedDdl, Position, RecordFlags, RowChange,
     TableMap, codes,
@@ -12,20 +13,27 @@ use super::{
     ddl_payload::DdlPayload,
     record_encoder::{NOTE, TRANSACTION_ID},
     redefinition::is_about_any,
-    row_payload::{DiffChange, PayloadDecodeError, RowPayloadReader, columns_checksum},
+    row_payload::{DiffChange, PayloadDecodeError, PayloadHeader, RowPayloadReader},
 };
 
 /// Decodes the records of a capture. A polling cycle is one transaction.
 #[derive(Debug)]
 pub(crate) struct RecordDecoder {
     tables: Arc<TableMap>,
-    checksums: Vec<u64>,
+    /// The number of each table, by the header of its payloads.
+    numbers: HashMap<PayloadHeader, u32, RandomState>,
 }
 
 impl RecordDecoder {
     pub(crate) fn new(tables: Arc<TableMap>) -> Self {
-        let checksums = tables.iter().map(|table| columns_checksum(table)).collect();
-        Self { tables, checksums }
+        let numbers = tables
+            .iter()
+            .filter_map(|table| {
+                let number = tables.find(&table.name)?;
+                Some((PayloadHeader::of(tables.get(number)?), number))
+            })
+            .collect();
+        Self { tables, numbers }
     }
 }
 
@@ -78,17 +86,18 @@ impl LogDecoder for RecordDecoder {
 impl RecordDecoder {
     fn decode_rows(&self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let mut payload = RowPayloadReader::new(record.payload.clone()).map_err(unreadable)?;
-        let Some((name, checksum)) = payload.table.take() else {
+        let Some(header) = payload.header.take() else {
             return Ok(());
         };
-        // The capture may have tables that do not belong to the project, or not any more.
-        let Some(table) = self.tables.find(&name) else {
-            return Ok(());
-        };
-        if self.checksums.get(table as usize) != Some(&checksum) {
+        let Some(&table) = self.numbers.get(&header) else {
+            // The capture may have tables that do not belong to the project, or not any more.
+            let name = header.table().map_err(unreadable)?;
+            if self.tables.find(&name).is_none() {
+                return Ok(());
+            }
             let message = format!("{name}: its columns are not those with which its changes were captured");
             return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&name));
-        }
+        };
 
         while let Some(change) = payload.next().map_err(unreadable)? {
             let (before, after) = match change {
@@ -157,7 +166,7 @@ mod tests {
     use oms_core::{Row, ScnPosition, TableName, TableSchema, testing::TableShape};
 
     use super::*;
-    use crate::capture::tenant::row_payload::{PayloadHeader, RowPayloadWriter, end};
+    use crate::capture::tenant::row_payload::{RowPayloadWriter, end};
 
     fn record(flags: RecordFlags, payload: bytes::Bytes) -> CapturedRecord {
         CapturedRecord {

@@ -57,7 +57,7 @@ impl DiffChange {
 }
 
 /// The checksum of a table's columns: rows can be decoded only with the columns that they were written with.
-pub(crate) fn columns_checksum(table: &TableSchema) -> u64 {
+fn columns_checksum(table: &TableSchema) -> u64 {
     // Names, types and what is generated, in order; JSON of plain data cannot fail.
     let mut columns = table.columns.clone();
     for column in &mut columns {
@@ -71,7 +71,7 @@ pub(crate) fn columns_checksum(table: &TableSchema) -> u64 {
 }
 
 /// The bytes with which all payloads of a table begin.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PayloadHeader(Bytes);
 
 impl PayloadHeader {
@@ -82,6 +82,13 @@ impl PayloadHeader {
         put_text(&mut bytes, &table.name.table);
         bytes.put_u64_le(columns_checksum(table));
         Self(bytes.freeze())
+    }
+
+    pub(crate) fn table(&self) -> Result<TableName, PayloadDecodeError> {
+        let mut names = self.0.slice(1..);
+        let database = text(&mut names)?;
+        let table = text(&mut names)?;
+        Ok(TableName::new(database, table))
     }
 }
 
@@ -152,8 +159,8 @@ fn put_row(bytes: &mut BytesMut, row: &Row) {
 /// A payload being read; its rows share its bytes.
 #[derive(Debug)]
 pub(crate) struct RowPayloadReader {
-    /// The table and the checksum of its columns; `None` at the end of a polling cycle.
-    pub(crate) table: Option<(TableName, u64)>,
+    /// `None` at the end of a polling cycle.
+    pub(crate) header: Option<PayloadHeader>,
     rest: Bytes,
 }
 
@@ -168,22 +175,19 @@ pub(crate) enum PayloadDecodeError {
 
 impl RowPayloadReader {
     pub(crate) fn new(mut bytes: Bytes) -> Result<Self, PayloadDecodeError> {
-        match bytes.try_get_u8() {
-            Ok(VERSION) => {}
-            Ok(other) => return Err(PayloadDecodeError::Version(other)),
-            Err(_) => return Err(PayloadDecodeError::Malformed),
-        }
-        let table = if bytes.is_empty() {
-            None
-        } else {
-            let database = text(&mut bytes)?;
-            let table = text(&mut bytes)?;
-            let checksum = bytes
-                .try_get_u64_le()
-                .map_err(|_| PayloadDecodeError::Malformed)?;
-            Some((TableName::new(database, table), checksum))
+        let header = match bytes.first().copied() {
+            None => return Err(PayloadDecodeError::Malformed),
+            Some(VERSION) if bytes.len() == 1 => {
+                bytes.clear();
+                None
+            }
+            Some(VERSION) => {
+                let length = header_length(&bytes).ok_or(PayloadDecodeError::Malformed)?;
+                Some(PayloadHeader(take(&mut bytes, length)?))
+            }
+            Some(other) => return Err(PayloadDecodeError::Version(other)),
         };
-        Ok(Self { table, rest: bytes })
+        Ok(Self { header, rest: bytes })
     }
 
     /// The next change; `None` at the end.
@@ -201,6 +205,15 @@ impl RowPayloadReader {
             _ => return Err(PayloadDecodeError::Malformed),
         }))
     }
+}
+
+/// The length of a payload's version, two names and checksum.
+fn header_length(payload: &[u8]) -> Option<usize> {
+    let end_of_text = |start: usize| {
+        let length = u16::from_le_bytes(*payload.get(start..)?.first_chunk()?);
+        Some(start + size_of::<u16>() + usize::from(length))
+    };
+    Some(end_of_text(end_of_text(1)?)? + size_of::<u64>())
 }
 
 fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, PayloadDecodeError> {
@@ -261,8 +274,9 @@ mod tests {
             Ok(all)
         };
         assert_eq!(read(bytes.clone()).unwrap(), changes);
-        let reader = RowPayloadReader::new(bytes.clone()).unwrap();
-        assert_eq!(reader.table, Some((table.name.clone(), columns_checksum(&table))));
+        let header = RowPayloadReader::new(bytes.clone()).unwrap().header.unwrap();
+        assert_eq!(header, PayloadHeader::of(&table));
+        assert_eq!(header.table().unwrap(), table.name);
         for length in 0..bytes.len() {
             match read(bytes.slice(..length)) {
                 // Only at a border between two changes; that nothing is cut off is for the change log's checksums.
@@ -273,7 +287,7 @@ mod tests {
                 Err(e) => assert_eq!(e, PayloadDecodeError::Malformed),
             }
         }
-        assert!(RowPayloadReader::new(end()).unwrap().table.is_none());
+        assert!(RowPayloadReader::new(end()).unwrap().header.is_none());
         assert_eq!(
             RowPayloadReader::new(Bytes::from_static(&[9])).unwrap_err(),
             PayloadDecodeError::Version(9)

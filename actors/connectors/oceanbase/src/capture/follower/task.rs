@@ -114,7 +114,9 @@ async fn poll_forever(
         let pause = match follower.next().await? {
             PollOutcome::Advanced => {
                 last_advance = Instant::now();
-                if follower.is_behind() {
+                // Transactions that took this long to read have others waiting after them.
+                let was_long = follower.reads_transactions() && begun.elapsed() >= MIN_PAUSE;
+                if follower.is_behind() || was_long && follower.is_following_log() {
                     continue;
                 }
                 if follower.is_following_log() {

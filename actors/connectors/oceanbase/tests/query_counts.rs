@@ -12,8 +12,8 @@ use oms_testbed::{Corpus, ServerKind};
 
 use crate::transactions::{Commit, Stream};
 
-const COLUMNS: &str =
-    "id INT NOT NULL, place INT NOT NULL, n INT, twice INT AS (2 * n) VIRTUAL, body LONGTEXT";
+const COLUMNS: &str = "id INT NOT NULL, place INT NOT NULL, n INT, twice INT AS (2 * n) VIRTUAL, body LONGTEXT, \
+     parity ENUM('even', 'odd') AS (IF(n % 2 = 0, 'even', 'odd')) VIRTUAL";
 /// Each form's name, keys and options.
 const FORMS: [(&str, &str, &str); 10] = [
     ("plain", ", PRIMARY KEY (place)", ""),
@@ -104,7 +104,11 @@ fn replay(table: &str, commits: &[Commit], has_whole_rows: bool) -> BTreeMap<usi
         let values: Vec<&str> = image.split(',').collect();
         let numbers = [0, 1, 2].map(|column| values[column].parse::<usize>().unwrap());
         if has_whole_rows {
-            let expected = [(2 * numbers[2]).to_string(), "10000 bytes".to_owned()];
+            let expected = [
+                (2 * numbers[2]).to_string(),
+                "10000 bytes".to_owned(),
+                format!("Enum({})", 1 + numbers[2] % 2),
+            ];
             assert_eq!(values[3..], expected, "{table}: {image}");
         }
         numbers
@@ -177,7 +181,7 @@ async fn no_form_of_table_costs_a_scan_or_a_query_for_each_row() {
     // Such a database gets no value that the log lacks. The capture only probes for delta scans, and compares the first values.
     stream.client.query_drop(&workload("plain")[0]).await.unwrap();
     let Measured { commits, queries } = measure(&mut stream, &["UPDATE plain SET n = 1".to_owned()]).await;
-    let first = "plain 1,1,0,Absent,Absent>1,1,1,Absent,Absent".to_owned();
+    let first = "plain 1,1,0,Absent,Absent,Absent>1,1,1,Absent,Absent,Absent".to_owned();
     assert!(commits[0].changes.contains(&first), "{commits:?}");
     assert!(queries <= 2, "{queries} queries");
 }

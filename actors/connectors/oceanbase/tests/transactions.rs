@@ -287,6 +287,12 @@ async fn values_that_the_log_lacks_are_filled_in(kind: ServerKind) {
              price VARCHAR(9) AS (d->>'$.p') VIRTUAL, euros INT AS (d->>'$.p') VIRTUAL, \
              label CHAR(20) AS (CONCAT(state, ' é ', day, ' ')) VIRTUAL)",
         ),
+        (
+            "places",
+            "(id INT PRIMARY KEY, n INT, p POINT, spot POINT AS (POINT(n, n)) VIRTUAL, east INT AS (ST_X(p)) VIRTUAL, \
+             level ENUM('low', 'high') AS (IF(n > 5, 'HIGH ', 'low')) VIRTUAL, odd BIT(1) AS (n % 2) VIRTUAL, \
+             due YEAR AS (2000 + n) VIRTUAL)",
+        ),
     ];
     let mut stream = Stream::start(kind, true, &tables).await;
 
@@ -346,6 +352,24 @@ async fn values_that_the_log_lacks_are_filled_in(kind: ServerKind) {
     assert_eq!(changes[..2], ["computed 1,4,8>1,5,10", "computed 1,5,10>1,6,12"]);
     assert!(changes[2].ends_with(",19.90,20,paid é 2020-01-02"), "{changes:?}");
     assert_eq!(changes[4..], ["events 1,Null,Enum(2),Null,Null,Null,Null>"]);
+
+    #[rustfmt::skip]
+    let moves = [
+        "BEGIN", "INSERT INTO places (id, n, p) VALUES (1, 7, POINT(3, 4))", "UPDATE places SET n = 2, p = NULL", "COMMIT",
+    ];
+    let changes = stream.run(&moves).await.concat();
+    let spot = [
+        &[0, 0, 0, 0, 1, 1, 0, 0, 0][..],
+        &7_f64.to_le_bytes(),
+        &7_f64.to_le_bytes(),
+    ]
+    .concat();
+    let inserted = format!("{:?},3,Enum(2),Bit(1),Year(2007)", Value::Geometry(&spot));
+    assert!(changes[0].ends_with(&inserted), "{changes:?}");
+    assert!(
+        changes[1].ends_with(",Null,Enum(1),Bit(0),Year(2002)"),
+        "{changes:?}"
+    );
     assert_eq!(stream.capture.net_change_interval(), None);
 
     // A minimal image of a version in between is in no snapshot either.

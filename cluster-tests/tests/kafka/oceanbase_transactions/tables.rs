@@ -94,6 +94,9 @@ fn documents() -> TypeTable {
             "twice BIGINT AS (version * 2) VIRTUAL".to_owned(),
             "total VARCHAR(60) AS (JSON_UNQUOTE(JSON_EXTRACT(doc, '$.total'))) VIRTUAL".to_owned(),
             "size BIGINT AS (LENGTH(body)) VIRTUAL".to_owned(),
+            "parity ENUM('even', 'odd') AS (IF(version % 2 = 0, 'even', 'odd')) VIRTUAL".to_owned(),
+            "is_new BIT(1) AS (version = 0) VIRTUAL".to_owned(),
+            "due YEAR AS (2000 + version % 100) VIRTUAL".to_owned(),
         ],
     }
 }

@@ -180,7 +180,10 @@ fn cast_type(ty: &ColumnType) -> Option<String> {
             format!("DATETIME({fraction})")
         }
         ColumnType::Binary { length } => format!("BINARY({length})"),
-        ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => "BINARY".to_owned(),
+        // A geometry is its SRID and WKB, as in a dump.
+        ColumnType::VarBinary { .. } | ColumnType::Blob { .. } | ColumnType::Geometry { .. } => {
+            "BINARY".to_owned()
+        }
         ColumnType::Json => "JSON".to_owned(),
         _ => return None,
     })
@@ -208,8 +211,40 @@ fn result(table: &TableSchema, column: &Column, expression: &str) -> Option<Stri
             format!("CAST({expression} AS CHAR({length}) CHARACTER SET {charset})")
         }
         ColumnType::Text { charset, .. } => format!("CAST({expression} AS CHAR CHARACTER SET {charset})"),
+        ColumnType::Year => format!("CAST({expression} AS YEAR)"),
+        // A column takes the bytes of a text, where a cast would read its digits.
+        ColumnType::Bit { bits: 2.. } if is_text() => return None,
+        ColumnType::Bit { .. } => format!("UNHEX(LPAD(HEX(CAST({expression} AS UNSIGNED)), 16, '0'))"),
+        ColumnType::Enum {
+            members,
+            charset,
+            collation,
+        } => {
+            let label = format!("RTRIM(CONVERT({expression} USING {charset})) COLLATE {collation}");
+            format!(
+                "CASE WHEN ({expression}) IS NOT NULL THEN {} END",
+                member_number(&label, members)?
+            )
+        }
         ty => format!("CAST({expression} AS {})", cast_type(ty)?),
     })
+}
+
+/// The number of the ENUM member with this label. For any other text it is -1, which no row takes, so that snapshots are read.
+fn member_number(label: &str, members: &[String]) -> Option<String> {
+    // A column takes a number for a member's place, and its digits for a label.
+    if members
+        .iter()
+        .any(|member| member.parse::<f64>().is_ok_and(f64::is_finite))
+    {
+        return None;
+    }
+
+    let labels: Vec<String> = members.iter().map(|member| text_literal(member)).collect();
+    Some(format!(
+        "IFNULL(NULLIF(FIELD({label}, {}), 0), -1)",
+        labels.join(", ")
+    ))
 }
 
 /// A value as an expression of its column's type.
@@ -230,6 +265,7 @@ fn input(column: &Column, value: Value<'_>) -> Option<String> {
             text_literal(&names.join(","))
         }
         (_, Value::Json(text)) => json_literal(text)?,
+        (_, Value::Geometry(bytes)) => bytes_literal(bytes),
         _ => {
             let mut literal = String::new();
             push_literal(&mut literal, column, value).ok()?;
@@ -249,11 +285,15 @@ fn input(column: &Column, value: Value<'_>) -> Option<String> {
 }
 
 fn text_literal(text: &str) -> String {
-    let nibbles = text.bytes().flat_map(|byte| [byte >> 4, byte & 15]);
+    format!("_utf8mb4 {}", bytes_literal(text.as_bytes()))
+}
+
+fn bytes_literal(bytes: &[u8]) -> String {
+    let nibbles = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     let digits: String = nibbles
         .filter_map(|nibble| char::from_digit(nibble.into(), 16))
         .collect();
-    format!("_utf8mb4 X'{digits}'")
+    format!("X'{digits}'")
 }
 
 /// A document with its decimals. The server would parse `19.90` as a double, and print that as `19.9`.
@@ -301,6 +341,15 @@ fn list_decimals(value: &RawValue, path: &str, list: &mut String) -> Option<()> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_enum_is_not_computed_if_a_number_may_be_a_label() {
+        let number = |members: [&str; 2]| member_number("x", &members.map(str::to_owned));
+
+        let expected = "IFNULL(NULLIF(FIELD(x, _utf8mb4 X'61', _utf8mb4 X'696e66'), 0), -1)";
+        assert_eq!(number(["a", "inf"]).as_deref(), Some(expected));
+        assert_eq!(number(["a", "1"]), None);
+    }
 
     #[test]
     fn a_document_keeps_the_decimals_that_a_double_would_change() {

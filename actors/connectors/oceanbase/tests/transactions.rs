@@ -450,6 +450,44 @@ async fn ddl_comes_in_its_place_and_a_gap_is_reported() {
         "{interval:?}"
     );
     assert_eq!(stream.run(&versions).await, [["t 3,5,3>3,4,3", "t 3,4,3>3,5,3"]]);
+
+    added_times_cost_no_version(&mut stream, &mut open).await;
+}
+
+/// Adds columns that default to the present time, while the session `open` has versions that no snapshot will show.
+async fn added_times_cost_no_version(stream: &mut Stream, open: &mut Client) {
+    let earlier_gap = stream.capture.net_change_interval();
+    let early = [
+        "BEGIN",
+        "INSERT INTO d.t VALUES (8, 8, 8)",
+        "DELETE FROM d.t WHERE id = 8",
+    ];
+    open.run_all(&early).await.unwrap();
+
+    let alter = "ALTER TABLE t ADD seen TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP, \
+                 ADD made DATETIME(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)";
+    stream
+        .client
+        .run_all(&["SET time_zone = '+08:00'", alter])
+        .await
+        .unwrap();
+    open.query_drop("COMMIT").await.unwrap();
+    stream.load_definitions().await;
+
+    // The log has the times of a row that is deleted afterwards.
+    let changes = stream.run(&["DELETE FROM t WHERE id = 3"]).await.concat();
+    let deleted = changes.last().and_then(|change| change.strip_prefix("t 3,5,3,"));
+    let times = deleted
+        .unwrap_or_else(|| panic!("{changes:?}"))
+        .trim_end_matches('>');
+    let expected = [
+        alter.to_owned(),
+        format!("t >8,8,8,{times}"),
+        format!("t 8,8,8,{times}>"),
+        format!("t 3,5,3,{times}>"),
+    ];
+    assert_eq!(changes, expected);
+    assert_eq!(stream.capture.net_change_interval(), earlier_gap);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -176,26 +176,40 @@ async fn a_stream_is_refused_without_the_log_and_stops_at_a_gap() {
     shell.ok("project resume ob-gap");
     bed.following(&project).await;
 
-    // No log has the values of these columns, so only a cycle gets beyond the second.
+    // No log has the values of these columns, but the versions between them arrive.
     bed.node.kill().unwrap();
-    let gap = [
+    let migration = [
         "ALTER TABLE shop.item ADD seen TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP",
         "UPDATE shop.item SET version = 1 WHERE id = 1",
         "UPDATE shop.item SET version = 2 WHERE id = 1",
-        "ALTER TABLE shop.item ADD checked TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP",
+        "ALTER TABLE shop.item ADD checked DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP, ADD note LONGTEXT",
     ];
-    sql(&source, &gap).await;
+    sql(&source, &migration).await;
     bed.node.restart().await.unwrap();
-    assert_eq!(project.wait_failed(&bed.node).await.unwrap().0, "OMS-SRC-0045");
+    project.wait_caught_up(&bed.node).await.unwrap();
 
-    take_first_action(&bed, &project, "accept-net-changes").await;
-    let has_last_version = async || {
+    let has_version = |version: i64| {
         let messages = messages(&bed, "ob-gap");
         messages
             .iter()
-            .any(|message| message["postStruct"]["version"] == 2)
+            .any(|message| message["postStruct"]["version"] == version)
     };
-    until("version 2", has_last_version).await;
+    assert!(has_version(1) && has_version(2));
+    assert_eq!(project.get(&bed.node).await.unwrap().stale_topics.len(), 1);
+
+    // Neither the log nor a snapshot has all of the first version.
+    let gap = [
+        "SET binlog_row_image = MINIMAL",
+        "BEGIN",
+        "UPDATE shop.item SET version = 3 WHERE id = 1",
+        "UPDATE shop.item SET version = 4 WHERE id = 1",
+        "COMMIT",
+    ];
+    sql(&source, &gap).await;
+    assert_eq!(project.wait_failed(&bed.node).await.unwrap().0, "OMS-SRC-0045");
+
+    take_first_action(&bed, &project, "accept-net-changes").await;
+    until("version 4", async || has_version(4)).await;
 }
 
 /// Each format, and where its messages have the new version, the transaction's id and the commit time. Empty: OMS's have none.

@@ -2,8 +2,8 @@
 //!
 //! Transactions are decoded with the layout of the position, so a run of them ends one SCN before a statement. The layout
 //! after the statement is read as of its SCN, however many statements have followed. A statement is emitted this way only if
-//! a destination that executes it gets the source's rows; otherwise the DDL is a gap. The
-//! position records the last statement emitted, so a capture that restarts emits none twice.
+//! a destination that executes it gets the source's rows, or if it adds columns to a table of a queue; otherwise the DDL is a
+//! gap. The position records the last statement emitted, so a capture that restarts emits none twice.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -178,7 +178,8 @@ impl Follower<'_> {
         self.advance(scn, present, Some(Vec::new())).await
     }
 
-    /// Whether a destination that executes these operations of one commit then has the source's rows of a table.
+    /// Whether a destination that executes these operations of one commit then has the source's rows of a table, or
+    /// needs no cycle to get them.
     fn ddl_reproduces_rows(
         &self,
         name: &TableName,
@@ -191,9 +192,18 @@ impl Follower<'_> {
         };
 
         // No link copies a table again. Values that each site computes for an added column are left to verification.
-        let is_left_to_link =
-            self.loop_project.is_some() && operations.iter().any(|operation| operation.names(name));
+        let mut statements = operations.iter().filter(|operation| operation.names(name));
+        let is_named = statements.clone().next().is_some();
+        let is_left_to_link = self.loop_project.is_some() && is_named;
+
+        // A cycle would cost a queue versions. The project reports the topic as stale instead, as after a binary log's statement.
+        let is_left_to_queue = self.for_messages
+            && is_named
+            && before.contains_key(name)
+            && statements.all(DdlOperation::keeps_old_columns_comparable);
+
         is_left_to_link
+            || is_left_to_queue
             || retained_rows::retained_rows(name, before.get(name), storage, operations) != RetainedRows::Lost
             || retained_rows::is_rebuilt_or_renamed(name, before, storage, operations)
     }

@@ -379,6 +379,14 @@ impl DdlOperation {
             _ => false,
         }
     }
+
+    /// Whether the statement alters a table so that its rows stay comparable, except for the values of added columns.
+    pub(crate) fn keeps_old_columns_comparable(&self) -> bool {
+        let keeps_columns = |clause: &AlterClause| {
+            matches!(clause, AlterClause::AddColumn { .. }) || clause_keeps_rows_comparable(clause)
+        };
+        matches!(&self.statement, Some(DdlStatement::AlterTable(alter)) if alter.clauses.iter().all(keeps_columns))
+    }
 }
 
 /// Whether this is the statement by which OceanBase CE removes its own check for a NOT NULL that the rows violate. The user's statement
@@ -542,6 +550,18 @@ mod tests {
         let named = operation(second, 7, 3, "alter table t add constraint one check (a > 5)");
         let other = operation(2 * second, 7, 3, "ALTER TABLE `d`.`t` DROP CHECK (`other`)");
         assert_eq!(given(&[named, other], 5 * second).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn an_added_column_leaves_the_old_ones_comparable() {
+        let keeps = |text| operation(1, 7, 3, text).keeps_old_columns_comparable();
+
+        assert!(keeps(
+            "ALTER TABLE t ADD c DATETIME DEFAULT CURRENT_TIMESTAMP, ADD INDEX (c)"
+        ));
+        assert!(keeps("ALTER TABLE t ADD c DATE NOT NULL"));
+        assert!(!keeps("ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u"));
+        assert!(!keeps("ALTER TABLE t SOMETHING NEW"));
     }
 
     #[test]

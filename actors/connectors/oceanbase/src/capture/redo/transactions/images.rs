@@ -6,6 +6,7 @@ use foldhash::fast::RandomState;
 use mysql_async::prelude::FromRow;
 use oms_core::{
     Column, ColumnType, Failure, GeneratedKind, Row, RowBuilder, TableSchema, Value, codes, decimal_text,
+    time_text,
 };
 use oms_mysql_family::connection::{Conn, Side, failure};
 use oms_plan::RowNeeds;
@@ -334,6 +335,22 @@ fn initial_value(column: &Column, default: Option<&[u8]>) -> Option<ColumnValue>
         ColumnType::Decimal { .. } => ColumnValue::Decimal(text.into()),
         ColumnType::VarChar { charset, .. } if charset.starts_with("utf8") => {
             ColumnValue::Bytes(default.to_vec())
+        }
+        // The dictionary has the statement's time for `CURRENT_TIMESTAMP`, and a TIMESTAMP in UTC.
+        ColumnType::Timestamp { .. } => ColumnValue::Timestamp {
+            micros: time_text::parse_date_time(text)?.to_epoch_micros()?,
+        },
+        ColumnType::DateTime { .. } => {
+            let time = time_text::parse_date_time(text)?;
+            ColumnValue::DateTime {
+                year: time.date.year,
+                month: time.date.month,
+                day: time.date.day,
+                hour: time.hour,
+                minute: time.minute,
+                second: time.second,
+                microsecond: time.micros,
+            }
         }
         _ => return None,
     })

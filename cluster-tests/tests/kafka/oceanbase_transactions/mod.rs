@@ -206,7 +206,11 @@ async fn a_stream_is_refused_without_the_log_and_stops_at_a_gap() {
         "COMMIT",
     ];
     sql(&source, &gap).await;
-    assert_eq!(project.wait_failed(&bed.node).await.unwrap().0, "OMS-SRC-0045");
+    let (code, message) = project.wait_failed(&bed.node).await.unwrap();
+    assert!(
+        code == "OMS-SRC-0045" && message.contains("binlog_row_image"),
+        "{code} {message}"
+    );
 
     take_first_action(&bed, &project, "accept-net-changes").await;
     until("version 4", async || has_version(4)).await;

@@ -193,9 +193,9 @@ fn put_in_order(
         let keys = completion.accept(&change)?;
         let index = change.scope.index;
         if let Some((row, change)) = change.into_diff() {
-            order.push(keys, index, &row, change).map_err(|BeyondWindow| {
-                TransactionError::Undecodable("too many of its rows may exchange unique values".to_owned())
-            })?;
+            order
+                .push(keys, index, &row, change)
+                .map_err(|BeyondWindow| completion.explain_exchange(index))?;
         }
     }
     Ok(())

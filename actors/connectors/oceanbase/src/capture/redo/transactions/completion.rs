@@ -168,9 +168,39 @@ impl RowCompletion {
             None if !change.scope.is_readable => {
                 "the log lacks values, and the table has been redefined since"
             }
-            None if !change.is_whole => "the log lacks values of a large transaction",
-            None => "the log lacks values of a row that is changed twice",
+            None => return Err(explain_incomplete(decoder, change)),
         };
         Err(decoder.undecodable(reason))
     }
+
+    /// The error for rows of a scope that cannot be ordered for its unique keys.
+    pub(super) fn explain_exchange(&self, index: usize) -> TransactionError {
+        let reason = "too many rows may exchange unique values (smaller transactions prevent that in future)";
+        match self.decoders.get(&index) {
+            Some(decoder) => decoder.undecodable(reason),
+            None => TransactionError::Undecodable(reason.to_owned()),
+        }
+    }
+}
+
+/// Names why values of a change are unknown, and what prevents that.
+fn explain_incomplete(decoder: &ImageDecoder, change: &DecodedChange) -> TransactionError {
+    let versions = match change.is_whole {
+        true => "a row between two of its changes",
+        false => "the rows within a large transaction",
+    };
+
+    let reason = if decoder.trust.is_lost() {
+        format!("an image in the log has differed from its row, and no snapshot shows {versions}")
+    } else if decoder.is_incomplete(change, Columns::Stored) {
+        format!(
+            "the log lacks values, and no snapshot shows {versions} \
+             (`binlog_row_image = FULL` and an empty `log_row_value_options` in all sessions prevent that in future)"
+        )
+    } else {
+        format!(
+            "its virtual columns cannot be computed, and no snapshot shows {versions} (stored columns prevent that in future)"
+        )
+    };
+    decoder.undecodable(&reason)
 }

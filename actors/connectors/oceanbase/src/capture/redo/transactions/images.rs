@@ -65,6 +65,8 @@ pub(super) struct ImageDecoder {
     /// An update that keeps its key needs no unchanged large values.
     omits_unchanged: bool,
     pub(super) trust: ImageTrust,
+    /// An image in an unknown format has been reported.
+    has_warned: bool,
     builder: RowBuilder,
 }
 
@@ -151,6 +153,7 @@ impl ImageDecoder {
             virtual_columns: VirtualColumns::new(table, &expressions).filter(|_| needs_virtual),
             omits_unchanged: destination.needs.allows_omissions && has_only_row_key && !needs_virtual,
             trust: ImageTrust::new(&places),
+            has_warned: false,
             places,
             builder: RowBuilder::new(),
         })
@@ -251,12 +254,20 @@ impl ImageDecoder {
             .begin(self.places.len().try_into().unwrap_or(u16::MAX));
     }
 
-    fn explain(&self, unknown: &UnknownImage) -> TransactionError {
+    /// Warns the first time, because a database gets the net changes of such transactions without another sign.
+    fn explain(&mut self, unknown: &UnknownImage) -> TransactionError {
         let mut columns = self.table.columns.iter().zip(&self.places);
-        match columns.find(|(_, place)| place.is_some() && **place == unknown.column) {
-            Some((column, _)) => self.undecodable(&format!("column `{}`: {unknown}", column.name)),
-            None => self.undecodable(&unknown.to_string()),
+        let detail = match columns.find(|(_, place)| place.is_some() && **place == unknown.column) {
+            Some((column, _)) => format!("column `{}`: {unknown}", column.name),
+            None => unknown.to_string(),
+        };
+        let reason =
+            format!("the log has the values, but this release of omsnode cannot decode them ({detail})");
+
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(table = %self.table.name, "{reason}; only polling cycles can pass such transactions");
         }
+        self.undecodable(&reason)
     }
 
     pub(super) fn undecodable(&self, reason: &str) -> TransactionError {

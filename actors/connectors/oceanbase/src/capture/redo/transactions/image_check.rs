@@ -128,18 +128,23 @@ impl ImageCheck {
         let mut inconclusive = HashSet::new();
 
         for place in 0..2 * changes.len() {
-            let (number, side) = match place % 2 {
-                0 => (place / 2, ImageSide::Before),
-                _ => (place / 2, ImageSide::After),
+            let number = place / 2;
+            let side = match place % 2 {
+                0 => ImageSide::Before,
+                _ => ImageSide::After,
             };
-            let Some((change, image)) = changes
-                .get(number)
-                .and_then(|change| Some((change, change.image(side)?)))
-            else {
+            let Some(change) = changes.get(number) else {
                 continue;
             };
+            let Some(image) = change.image(side) else {
+                continue;
+            };
+
             let index = change.scope.index;
-            let (Some(decoder), Some(polled)) = (decoders.get_mut(&index), tables.scopes.get(index)) else {
+            let Some(decoder) = decoders.get_mut(&index) else {
+                continue;
+            };
+            let Some(polled) = tables.scopes.get(index) else {
                 continue;
             };
 

@@ -289,7 +289,8 @@ mod tests {
             }))
         };
 
-        let (mut order, keys) = (KeyOrder::default(), keys());
+        let mut order = KeyOrder::default();
+        let keys = keys();
         for logged in log {
             push(&mut order, &keys, *logged).unwrap();
         }
@@ -303,7 +304,8 @@ mod tests {
 
     #[test]
     fn only_a_row_whose_value_was_taken_is_deleted_early() {
-        let (a, b) = ([1, 10, 0], [2, 20, 0]);
+        let a = [1, 10, 0];
+        let b = [2, 20, 0];
         let counted = [(1, Some(a), Some([1, 10, 1])), (2, Some(b), Some([2, 20, 1]))];
         let by_steps = [(2, Some(b), Some([3, 20, 0])), (1, Some(a), Some([2, 10, 0]))];
         for log in [counted, by_steps] {
@@ -321,8 +323,11 @@ mod tests {
 
     #[test]
     fn a_row_is_deleted_only_when_its_value_is_taken_from_it() {
-        let (new, shifted) = (Some([2, 20, 0]), Some([3, 20, 0]));
-        let [old, counted, taking] = [[1, 10, 0], [1, 10, 1], [2, 10, 1]].map(Some);
+        let new = Some([2, 20, 0]);
+        let shifted = Some([3, 20, 0]);
+        let old = Some([1, 10, 0]);
+        let counted = Some([1, 10, 1]);
+        let taking = Some([2, 10, 1]);
         let log = [
             (2, None, new),
             (1, old, counted),
@@ -342,7 +347,9 @@ mod tests {
 
     #[test]
     fn a_replaced_row_is_updated_unless_another_takes_its_value_meanwhile() {
-        let (old, new, other) = (Some([1, 10, 0]), Some([1, 10, 1]), Some([2, 10, 0]));
+        let old = Some([1, 10, 0]);
+        let new = Some([1, 10, 1]);
+        let other = Some([2, 10, 0]);
         assert_eq!(ordered(&[(1, old, None), (3, None, new)]), [(old, new)]);
 
         let log = [(1, old, None), (2, None, other), (2, other, None), (3, None, new)];
@@ -361,7 +368,8 @@ mod tests {
 
     #[test]
     fn a_shift_passes_the_ends_of_chunks_but_not_the_window() {
-        let (mut order, keys) = (KeyOrder::default(), keys());
+        let mut order = KeyOrder::default();
+        let keys = keys();
         let mut id = 0;
         while order.released == 0 {
             id += 1;

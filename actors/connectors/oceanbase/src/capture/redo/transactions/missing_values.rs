@@ -39,7 +39,10 @@ pub(super) async fn fetch(
     }
 
     for ((index, scn), images) in plan_lookups(changes, &rows, columns, decoders) {
-        let (Some(decoder), Some(polled)) = (decoders.get_mut(&index), tables.scopes.get(index)) else {
+        let Some(decoder) = decoders.get_mut(&index) else {
+            continue;
+        };
+        let Some(polled) = tables.scopes.get(index) else {
             continue;
         };
         let wanted = images.iter().filter_map(|(number, _)| changes.get(*number));
@@ -122,7 +125,9 @@ fn plan_lookups(
 fn row_of<'r>(change: &DecodedChange, side: ImageSide, found: &'r HashMap<Row, Vec<Row>>) -> Option<&'r Row> {
     let image = change.image(side)?;
     let candidates = found.get(&change.row.key)?;
-    if let ([only], false) = (candidates.as_slice(), change.is_whole) {
+    if !change.is_whole
+        && let [only] = candidates.as_slice()
+    {
         return Some(only);
     }
 
@@ -141,16 +146,23 @@ fn carry_values(
     let mut latest: HashMap<&RowId, &mut Row> = HashMap::new();
 
     for change in changes {
-        let (Some(row), Some(decoder)) = (rows.get(&change.row), decoders.get_mut(&change.scope.index))
-        else {
+        let Some(row) = rows.get(&change.row) else {
+            continue;
+        };
+        let Some(decoder) = decoders.get_mut(&change.scope.index) else {
             continue;
         };
 
-        if let (Some(left), Some(before)) = (latest.remove(row), &mut change.before) {
+        if let Some(left) = latest.remove(row)
+            && let Some(before) = &mut change.before
+        {
             decoder.fill(before, left, columns);
             decoder.fill(left, before, columns);
         }
-        if let (Some(before), Some(after), false) = (&change.before, &mut change.after, change.has_missing) {
+        if !change.has_missing
+            && let Some(before) = &change.before
+            && let Some(after) = &mut change.after
+        {
             decoder.fill(after, before, Columns::Stored);
         }
         if let Some(after) = &mut change.after {

@@ -193,3 +193,34 @@ impl RowChange {
         value.content.as_deref()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TabletId;
+
+    #[test]
+    fn an_unknown_format_is_told_from_an_image_that_the_log_lacks() {
+        let images_of_delete = |old_image: Vec<u8>| {
+            let row = RowKey {
+                tablet: TabletId(1),
+                operation: RowOperation::Delete,
+                key: Vec::new(),
+            };
+            let change = RowChange {
+                row,
+                old_image,
+                new_image: Vec::new(),
+                large_values: Vec::new(),
+                dialect: Dialect::Ce,
+            };
+            change.images(&[StoredType { number: 4, scale: 0 }])
+        };
+
+        let minimal = images_of_delete(Vec::new()).unwrap();
+        assert_eq!(minimal.old, Some(vec![LoggedValue::Missing]));
+
+        let unknown = images_of_delete(vec![9; 32]).unwrap_err();
+        assert_eq!(unknown.to_string(), "a row image has the unknown format 9");
+    }
+}

@@ -71,8 +71,8 @@ pub(crate) fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// Appends the shortest digits that parse to the same number, with an exponent outside of 10^-15 to 10^15. The text never
-/// looks like an integer.
+/// Appends the shortest digits that parse to the same number, with an exponent below 10^-15 and for whole numbers from
+/// 10^15. The text never looks like an integer.
 fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
     if !n.is_finite() {
         return Err(EventError::corrupt("a JSON number is not finite"));
@@ -82,39 +82,42 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
         return Ok(());
     }
 
-    let text = format!("{n:e}");
-    let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    let (sign, mantissa) = match mantissa.strip_prefix('-') {
-        Some(rest) => ("-", rest),
-        None => ("", mantissa),
-    };
-    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
+    // Unlike `LowerExp`, Ryu and the server take the even one of two last digits that are equally near.
+    let mut buffer = ryu::Buffer::new();
+    let text = buffer.format_finite(n);
+    let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
+    let fraction = mantissa.split_once('.').map_or("", |(_, fraction)| fraction);
+    let all: String = mantissa.chars().filter(char::is_ascii_digit).collect();
+    let significant = all.trim_start_matches('0');
+    let digits = significant.trim_end_matches('0');
 
-    out.push_str(sign);
+    if n < 0.0 {
+        out.push('-');
+    }
     // Position of the point relative to the first digit.
-    let point = exponent + 1;
-    if (-14..=15).contains(&point) {
+    let point =
+        exponent.parse::<i32>().unwrap_or_default() + significant.len() as i32 - fraction.len() as i32;
+    if point >= -14 && (point <= 15 || point < digits.len() as i32) {
         if point <= 0 {
             out.push_str("0.");
             out.extend((point..0).map(|_| '0'));
-            out.push_str(&digits);
+            out.push_str(digits);
         } else {
             let point = point as usize;
-            let (whole, fraction) = digits.split_at_checked(point).unwrap_or((&digits, ""));
+            let (whole, fraction) = digits.split_at_checked(point).unwrap_or((digits, ""));
             out.push_str(whole);
             out.extend((whole.len()..point).map(|_| '0'));
             out.push('.');
             out.push_str(if fraction.is_empty() { "0" } else { fraction });
         }
     } else {
-        let (first, rest) = digits.split_at_checked(1).unwrap_or((&digits, ""));
+        let (first, rest) = digits.split_at_checked(1).unwrap_or((digits, ""));
         out.push_str(first);
         if !rest.is_empty() {
             out.push('.');
             out.push_str(rest);
         }
-        let _ = write!(out, "e{exponent}");
+        let _ = write!(out, "e{}", point - 1);
     }
     Ok(())
 }
@@ -206,6 +209,8 @@ mod tests {
             (0.1, "0.1"),
             (123456789012345.0, "123456789012345.0"),
             (1e15, "1e15"),
+            (1234567890123456.8, "1234567890123456.8"),
+            (562949953421312.0 + 0.25, "562949953421312.2"),
             (1e20, "1e20"),
             (1.25e-7, "0.000000125"),
             (1e-20, "1e-20"),

@@ -170,7 +170,7 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     project(BACK).wait_caught_up(&s.node).await.unwrap();
     switch(&s, "clear", BACK, &[]);
 
-    // Switching back ends that watch, and begins one of OceanBase, which has no log.
+    // Switching back ends that watch, and begins one of OceanBase. Its log is read, so nothing is said to be missed.
     let dry_run = StartSwitchoverRequest {
         project: BACK.to_owned(),
         dry_run: true,
@@ -178,8 +178,8 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     };
     let mut projects = s.node.projects().await.unwrap();
     let plan = projects.start_switchover(dry_run).await.unwrap().into_inner();
-    let mut items = plan.switchover.iter().flat_map(|planned| &planned.items);
-    assert!(items.any(|item| item.name == "old-database"), "{plan:#?}");
+    let items = &plan.switchover.as_ref().unwrap().items;
+    assert!(items.iter().all(|item| item.name != "old-database"), "{plan:#?}");
     switch(&s, "start", BACK, &["--watch"]);
     let job = s.destination.client().await.unwrap();
     confirm_beside(&s, BACK, job, "UPDATE d.t SET v = 2").await;

@@ -1,10 +1,10 @@
-//! Tests that one delete by another client is found among those of omsnode, whatever the table's key.
+//! Tests that one delete by another client is found among those of omsnode, whatever the table's key, by the log and by scans.
 
 use oms_connector::{Connector as _, Credentials};
-use oms_core::{CapturedTables, ProjectId, Secret, Source as _, TableName};
+use oms_core::{CapturedTables, Position, ProjectId, Secret, Source as _, TableName};
 use oms_oceanbase::{OceanBaseConnector, OceanBaseSource};
 use oms_proto::v1::Connection;
-use oms_testbed::{Server, ServerKind, ServerOptions};
+use oms_testbed::{Client, Server, ServerKind, ServerOptions, StatementCounter};
 
 use crate::sink_bed::endpoint;
 
@@ -50,15 +50,27 @@ async fn a_delete_of_others_is_found_among_own_ones() {
     let tables = TABLES.map(|(name, ..)| TableName::new("d", name));
     let source = OceanBaseSource::new(endpoint(&server), CapturedTables::these(tables.clone()));
     Box::pin(crate::row_id_ranges::check(&source, &mut client)).await;
-    let connection = Connection {
-        host: server.host().to_owned(),
-        port: server.port().into(),
-        user: server.user().to_owned(),
-        ..Connection::default()
-    };
+    let requests = StatementCounter::to(server.port()).await.unwrap();
     let credentials = Credentials::from(Secret::new(server.password()));
-    let database = OceanBaseConnector.open(&connection, &credentials).unwrap();
     let project: ProjectId = "p_one".parse().unwrap();
+    let written_since = async |redo_log: &str, since: &Position| {
+        let connection = Connection {
+            host: server.host().to_owned(),
+            port: requests.port.into(),
+            user: server.user().to_owned(),
+            redo_log: redo_log.to_owned(),
+            ..Connection::default()
+        };
+        let database = OceanBaseConnector.open(&connection, &credentials).unwrap();
+
+        let asking = database
+            .as_source()
+            .unwrap()
+            .written_by_others(&project, &tables, since);
+        let found = asking.await.unwrap().unwrap();
+        assert!(found.untraced.is_empty(), "{found:?}");
+        found.written
+    };
 
     // Transactions, and whether they are omsnode's. In the second round it deletes more keys than are listed at a time.
     let rounds = [
@@ -69,24 +81,41 @@ async fn a_delete_of_others_is_found_among_own_ones() {
     for (deletes, is_written) in rounds {
         let since = source.current_position().await.unwrap();
         for (condition, is_own) in deletes {
-            let mut statements = vec!["BEGIN".to_owned()];
-            if is_own {
-                statements.push("UPDATE omsnode_meta.fence_v1 SET turn = turn + 1".to_owned());
-            }
-            statements.extend(TABLES.map(|(name, ..)| format!("DELETE FROM {name} WHERE {condition}")));
-            statements.push("COMMIT".to_owned());
-            client.run_all(&statements).await.unwrap();
+            let statements = TABLES.map(|(name, ..)| format!("DELETE FROM {name} WHERE {condition}"));
+            commit(&mut client, &statements, is_own).await;
         }
-        let asking = database
-            .as_source()
-            .unwrap()
-            .written_by_others(&project, &tables, &since);
-        let found = asking.await.unwrap().unwrap();
+
         let expected = if is_written { tables.to_vec() } else { Vec::new() };
-        assert_eq!(
-            (found.written, found.untraced),
-            (expected, Vec::new()),
-            "{deletes:?}"
-        );
+        for redo_log in ["off", "auto"] {
+            assert_eq!(
+                written_since(redo_log, &since).await,
+                expected,
+                "{redo_log}: {deletes:?}"
+            );
+        }
     }
+
+    // The log is trusted by now. It shows a row that no snapshot has, and no table is scanned.
+    let since = source.current_position().await.unwrap();
+    commit(&mut client, &["INSERT INTO plain VALUES (0)".to_owned()], false).await;
+    let own = ["plain WHERE n = 0", "keyless WHERE n = 704"].map(|rows| format!("DELETE FROM {rows}"));
+    commit(&mut client, &own, true).await;
+
+    requests.take_text();
+    assert_eq!(
+        written_since("auto", &since).await,
+        [TableName::new("d", "plain")]
+    );
+    assert_eq!(requests.take_text().matches("n.ora_rowscn").count(), 0);
+}
+
+/// Runs a transaction. One of omsnode changes the fence.
+async fn commit(client: &mut Client, statements: &[String], is_own: bool) {
+    let mut all = vec!["BEGIN".to_owned()];
+    if is_own {
+        all.push("UPDATE omsnode_meta.fence_v1 SET turn = turn + 1".to_owned());
+    }
+    all.extend_from_slice(statements);
+    all.push("COMMIT".to_owned());
+    client.run_all(&all).await.unwrap();
 }

@@ -24,7 +24,7 @@ use crate::{Context, Metadata, table_sync::present_tables};
 /// The intervals between reports of the position, and of written tables.
 const REPORT_POSITION: Duration = Duration::from_secs(5);
 const REPORT_WRITES: Duration = Duration::from_secs(1);
-/// The pause between two polls of a source without a log is so many times as long as a poll, within these limits.
+/// The pause between two polls of a source without markers is so many times as long as a poll, within these limits.
 const POLL_FACTOR: u32 = 9;
 const POLL_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 /// Pauses after failures, and the length of a run after which they are short again.
@@ -45,6 +45,7 @@ pub(crate) fn unwatched_writes(old: &Capabilities) -> Option<String> {
     let product = old.product;
     let unseen = match old.loop_prevention {
         LoopPrevention::LogMarker => return None,
+        LoopPrevention::Journal if !old.has_only_net_changes() => return None,
         LoopPrevention::Journal => format!(
             "the alert about writes at the old database can miss a row that exists only between two scans, or that reverse replication \
              overwrites before the next: {product} is polled"
@@ -350,5 +351,25 @@ impl SourceWatcher<'_> {
             Err(failure) if failure.code() == codes::api::CONFLICT => Ok(()),
             proposed => proposed,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_source_without_its_log_is_called_polled() {
+        let warning = |prefers_transactions| {
+            unwatched_writes(&Capabilities {
+                net_changes: true,
+                prefers_transactions,
+                loop_prevention: LoopPrevention::Journal,
+                ..Capabilities::NONE
+            })
+        };
+
+        assert!(warning(false).unwrap().contains("is polled"));
+        assert_eq!(warning(true), None);
     }
 }

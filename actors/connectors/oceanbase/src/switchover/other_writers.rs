@@ -1,12 +1,12 @@
-//! Finds the tables that clients other than omsnode have written, at a tenant without a change log.
+//! Finds the tables that clients other than omsnode have written, at a tenant without the Binlog Service.
 //!
 //! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its SCN.
 //! Unlike the journal of bidirectional replication, this asks nothing of the writer. The SCNs of a table's commits come from
-//! a trusted redo log, or else from its rows' `ora_rowscn`. A deleted row leaves no SCN, so its commit is found by a binary
-//! search over snapshots. A table whose deletes cannot be traced in time is reported as untraced, not as unchanged.
+//! the capture's loop, and in its gaps from the rows' `ora_rowscn`. A deleted row leaves no SCN, so its commit is then found by a
+//! binary search over snapshots. A table whose deletes cannot be traced in time is reported as untraced, not as unchanged.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::HashMap,
     time::{Duration, Instant},
 };
 
@@ -19,15 +19,12 @@ use oms_mysql_family::{
     sink::{FENCE_TABLE, META_DATABASE},
 };
 
+use super::captured_writes::{CapturedWrites, TableWrites};
 use crate::{
     RedoLogAccess,
-    capture::{
-        redo::TenantLog,
-        tenant::{
-            ddl_history::redefined_by_others,
-            layout::tablets_by_table,
-            queries::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted},
-        },
+    capture::tenant::{
+        ddl_history::redefined_by_others,
+        queries::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted},
     },
     connection,
     row_identity::RowIdentity,
@@ -56,12 +53,12 @@ pub(crate) async fn find_foreign_writes(
     tables: &[TableName],
     since: &Position,
 ) -> Result<ForeignWrites, Failure> {
-    let since = scn::from_position(since)?;
+    let start = scn::from_position(since)?;
     let (mut conn, info) = connection::open(endpoint).await?;
-    scn::check_same_server(since, &info)?;
+    scn::check_same_server(start, &info)?;
 
-    let from = since.scn;
-    let to = scn::current(&mut conn).await?.max(from);
+    let from = start.scn;
+    let present = scn::current(&mut conn).await?.max(from);
     let mut search = WriterSearch {
         conn,
         family: project.family().to_owned(),
@@ -70,17 +67,16 @@ pub(crate) async fn find_foreign_writes(
     // This query fails if that SCN is too old. A table's query could not distinguish that from a rename.
     search.has_own_commit(from.saturating_sub(1), from).await?;
 
-    let log = TenantLog::of(endpoint, &info, redo_log);
-    let logged = logged_commits(&mut search.conn, &log, tables, from, to).await?;
+    let captured = Box::pin(CapturedWrites::read(endpoint, redo_log, tables, since, present)).await?;
+    let to = captured.until;
 
     let mut written = Vec::new();
     let mut untraced = Vec::new();
     for table in tables {
-        let origin = match logged.get(table) {
-            Some(commits) => search.origin_of(commits).await,
-            None => Box::pin(search.origin_by_scan(table, from, to)).await,
+        let Some(writes) = captured.tables.get(table) else {
+            continue;
         };
-        match origin {
+        match Box::pin(search.origin_of_writes(table, writes, to)).await {
             Ok(ChangeOrigin::Other) => written.push(table.clone()),
             Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
             Err(failure) if !is_rewritten(&failure) => return Err(failure),
@@ -98,7 +94,7 @@ pub(crate) async fn find_foreign_writes(
         scn: to,
         defined: None,
         proof: ContinuityProof::default(),
-        ..since.clone()
+        ..start.clone()
     };
     Ok(ForeignWrites {
         written,
@@ -112,35 +108,6 @@ pub(crate) async fn find_foreign_writes(
 fn is_rewritten(failure: &Failure) -> bool {
     use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
     [REDEFINED, LOG_PURGED, TABLE_MISSING].contains(&failure.code())
-}
-
-/// The SCNs of the commits that have changed each table after `from`, up to `to`. A table is absent if only a scan can tell.
-async fn logged_commits(
-    conn: &mut Conn,
-    log: &TenantLog,
-    tables: &[TableName],
-    from: u64,
-    to: u64,
-) -> Result<BTreeMap<TableName, BTreeSet<u64>>, Failure> {
-    if !log.is_trusted() {
-        return Ok(BTreeMap::new());
-    }
-    let tablets = tablets_by_table(conn, tables).await?;
-    let Ok(changes) = log
-        .changes(tablets.values().flatten().copied().collect(), from, to)
-        .await
-    else {
-        return Ok(BTreeMap::new());
-    };
-
-    let commits = tablets.into_iter().filter_map(|(table, tablets)| {
-        let mut scns = BTreeSet::new();
-        for keys in tablets.iter().filter_map(|tablet| changes.get(tablet)) {
-            scns.extend(keys.as_ref().ok()?.iter().map(|key| key.scn));
-        }
-        (!tablets.is_empty()).then_some((table, scns))
-    });
-    Ok(commits.collect())
 }
 
 /// A row's values as SQL. Numbers have no quotes: with a string, a BIGINT may be compared as a double.
@@ -208,14 +175,23 @@ impl WriterSearch {
         Ok(is_own)
     }
 
-    /// The origin of commits that have changed rows.
-    async fn origin_of(&mut self, commits: &BTreeSet<u64>) -> Result<ChangeOrigin, Failure> {
-        for commit in commits {
+    /// The origin of a table's writes up to `to`.
+    async fn origin_of_writes(
+        &mut self,
+        table: &TableName,
+        writes: &TableWrites,
+        to: u64,
+    ) -> Result<ChangeOrigin, Failure> {
+        for commit in &writes.commits {
             if !self.is_own_commit(*commit).await? {
                 return Ok(ChangeOrigin::Other);
             }
         }
-        Ok(ChangeOrigin::Own)
+
+        match writes.scan_after {
+            Some(from) => Box::pin(self.origin_by_scan(table, from, to)).await,
+            None => Ok(ChangeOrigin::Own),
+        }
     }
 
     /// Finds the origin of a table's changes by scans.

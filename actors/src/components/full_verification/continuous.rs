@@ -112,7 +112,7 @@ impl ContinuousVerification {
         plan: &VerifyPlan,
     ) -> Result<Option<ChangeTracker>, Failure> {
         let (order, preparing) = (asked.order, asked.order.work == VerificationWork::Prepare);
-        let logs = tracked_logs::change_logs(&asked.ends).await?;
+        let logs = tracked_logs::change_logs(&asked.ends, &plan.tables).await?;
         let resumed = ChangeTracker::resume(plan, &logs, order.tracking).await?;
         if !preparing || resumed.as_ref().is_some_and(|tracker| tracker.lost().is_none()) {
             return Ok(resumed);

@@ -121,7 +121,7 @@ impl TrackingSession<'_> {
         // The plan also has the tables of the first verification that were dropped since.
         plan.unpaired.retain(|(name, ..)| tables.contains(name));
 
-        let logs = tracked_logs::change_logs(&asked.ends).await?;
+        let logs = tracked_logs::change_logs(&asked.ends, &plan.tables).await?;
         self.tracker.retrack(&plan, &logs).await
     }
 

@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use oms_connector::{DataSource, SourceFacts, SourceOptions};
 use oms_core::{
-    CapturedTables, Failure, LoggedDdl, META_DATABASE, Position, PrecheckKey, PrecheckPlan, PrecheckStatus,
-    PrecheckSteps, Source, TableName, TablePair, codes,
+    CapturedTables, Failure, GeneratedKind, LoggedDdl, META_DATABASE, Position, PrecheckKey, PrecheckPlan,
+    PrecheckStatus, PrecheckSteps, Source, TableName, TablePair, TableSchema, codes,
 };
 use oms_plan::{
     captured_tables, mappings, merged,
@@ -27,9 +27,16 @@ const MAX_NAMED_TABLES: usize = 50;
 /// The prechecks that verify that a log holds all changes and may be read.
 const LOG_PRECHECK_KEYS: [PrecheckKey; 2] = [PrecheckKey::DbIncrLog, PrecheckKey::DbAccountIncrReadPrivilege];
 
-/// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
-pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {
+/// The logs of both ends, for tracking these tables. Unlike the project, their readers leave out nobody's writes.
+pub(crate) async fn change_logs(
+    ends: &SwitchoverDatabases,
+    tables: &[TablePair],
+) -> Result<ChangeLogs, Failure> {
     let (record, reader) = (&ends.scope.record, ends.verification());
+    let are_keys_enough = !tables.iter().any(sums_omitted_values);
+    let shapes = transforms(&spec_of(record), &record.selection);
+    let has_filters = shapes.values().any(|shape| !shape.columns_read().is_empty());
+
     let of_source = SourceOptions {
         reader_id: server_id(&reader.to_string()),
         project: Some(reader.project().clone()),
@@ -55,6 +62,11 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
         };
         options.tables = CapturedTables::these(tables);
         options.as_of = as_of.cloned();
+        options.row_needs.allows_omissions = match side {
+            Side::Source => are_keys_enough && !has_filters,
+            Side::Destination => are_keys_enough,
+        };
+
         let rows = end.as_source()?.source(options)?;
         Ok(match side {
             Side::Source => transformed(rows, &project).0,
@@ -71,6 +83,17 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
         folds_names,
         traits: traits(record),
     })
+}
+
+/// Whether a table is tracked by a sum of whole rows, and a log could [omit](oms_plan::RowNeeds::allows_omissions) some of
+/// their values: virtual ones, or unchanged ones where its side has a key.
+fn sums_omitted_values(pair: &TablePair) -> bool {
+    let may_omit = |table: &TableSchema| {
+        let mut columns = table.columns.iter();
+        table.row_key().is_some() || columns.any(|column| column.generated == Some(GeneratedKind::Virtual))
+    };
+
+    pair.key.is_none() && (may_omit(&pair.source) || may_omit(&pair.destination))
 }
 
 /// The settings with which a database's DDL is parsed; `None` if its log has no statements of the MySQL family.

@@ -313,6 +313,11 @@ impl Source for OceanBaseSource {
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
+        // The proof costs a scan of all tables, and only readers that want transactions check it.
+        if self.is_content_with_net_changes {
+            return self.current_position().await;
+        }
+
         let mut start = scn::from_position(&self.current_position().await?)?.clone();
         let (mut conn, _) = self.open().await?;
         let names: Vec<TableName> = layout::read(&mut conn, &self.tables)

@@ -1,7 +1,7 @@
 //! Tests a switchover with transactions that are open when writes stop, and with later writes at the old database.
 
 use oms_proto::v1::{ProjectState, StartSwitchoverRequest, Switchover};
-use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions, StatementCounter};
 
 use crate::{
     ddl::table_states::{until, value},
@@ -58,6 +58,24 @@ async fn confirm_beside(s: &Scenario, name: &str, mut job: Client, update: &str)
     assert!(!said.contains("{\"") && !shown.contains("{\""), "{said}{shown}");
 }
 
+/// Puts a counter of statements before the destination, which no project uses yet.
+async fn count_at_destination(s: &Scenario) -> StatementCounter {
+    let requests = StatementCounter::to(s.destination.port()).await.unwrap();
+    ends(0, s, "datasource delete dst --yes");
+    s.node
+        .register_at("dst", &s.destination, requests.port, s.destination.password())
+        .await
+        .unwrap();
+    requests
+}
+
+/// The queries since the last call that have searched a table of OceanBase for changes, or counted its rows.
+fn scans(requests: &StatementCounter) -> usize {
+    let sent = requests.take_text();
+    let marks = ["n.ora_rowscn", "FULL(n) */ COUNT("];
+    marks.iter().map(|mark| sent.matches(mark).count()).sum()
+}
+
 /// Waits until the watch has found a write, and gives the written tables.
 async fn written(s: &Scenario, name: &str, count: usize) -> Vec<String> {
     let mut tables = Vec::new();
@@ -91,6 +109,31 @@ async fn open_transactions_at_oceanbase_are_unknown_without_process_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_one_way_switchover_scans_no_quiet_oceanbase_in_the_write_stop_long() {
+    let s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let grant = "GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'";
+    let setup = [
+        grant,
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 4",
+        "INSERT INTO d.t VALUES (1), (2), (3), (4)",
+    ];
+    sql(&s.source, &setup).await;
+    sql(&s.destination, &[grant]).await;
+    let requests = count_at_destination(&s).await;
+    launch(&s, "databases: [d]");
+
+    switch(&s, "start", "p", &["--no-reverse", "test", "--watch"]);
+    assert_ne!(scans(&requests), 0, "the log is tested beforehand");
+
+    switch(&s, "confirm", "p", &["writes-stopped"]);
+    ends(0, &s, "project watch p --until finished --timeout 2m");
+    assert_eq!(scans(&requests), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     let mut s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
@@ -108,6 +151,7 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     ];
     sql(&s.source, &setup).await;
     sql(&s.destination, &[grant]).await;
+    let requests = count_at_destination(&s).await;
     launch(&s, "databases: [d]");
     let said = switch(&s, "start", "p", &["--watch"]);
     assert!(said.contains("GRANT PROCESS"), "{said}");
@@ -120,7 +164,17 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
         .await
         .unwrap();
     let job = s.source.client().await.unwrap();
+    assert_ne!(
+        scans(&requests),
+        0,
+        "the quiet destination's log is tested beforehand"
+    );
     confirm_beside(&s, "p", job, "UPDATE d.t SET v = 1").await;
+    assert_eq!(
+        scans(&requests),
+        0,
+        "in the write stop, with the reverse project's start"
+    );
 
     // The reverse project's own writes and DDL raise nothing.
     let own = [

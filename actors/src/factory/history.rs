@@ -67,13 +67,13 @@ impl AssignedComponent<'_> {
             return !(source.cells || source.logs_truncate);
         }
 
-        // Otherwise capture ends at DDL. A project that reconciles goes on from there by itself, and a bidirectional one could
-        // not copy a table whose rows the DDL has replaced.
+        // Otherwise capture ends at DDL. A project that reconciles goes on from there by itself, whereas a captured statement
+        // would stop it until somebody confirms it.
         let reconciles = self
             .spec
             .incremental
             .is_some_and(|options| options.lost_changes() == LostChanges::Reconcile);
-        source.prefers_transactions && !reconciles && !self.spec.is_bidirectional()
+        source.prefers_transactions && !reconciles
     }
 
     /// `None` if the captured log has no DDL that changes definitions.

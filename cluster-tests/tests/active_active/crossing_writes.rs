@@ -142,6 +142,23 @@ async fn update_and_delete(a: &mut Site<'_>, b: &mut Site<'_>) {
     both_have(a, b, "1a 3z").await;
 }
 
+/// Both directions stop at the statement, and the rows that were written meanwhile arrive without a copy.
+async fn ddl_is_confirmed(a: &mut Site<'_>, b: &mut Site<'_>) {
+    for (client, id) in [(&mut a.client, 4), (&mut b.client, 5)] {
+        let statements = [
+            "ALTER TABLE shop.people ADD n INT",
+            &format!("INSERT INTO shop.people VALUES ({id}, 'n{id}', {id})"),
+        ];
+        client.run_all(&statements).await.unwrap();
+    }
+
+    for site in [&*a, &*b] {
+        site.stops_with("OMS-APPLY-0003").await;
+        site.resume(&["--ddl-applied", "--yes"]);
+    }
+    both_have(a, b, "3z 4n4 5n5").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn oceanbase_stops_and_goes_on_long() {
     let (kind, options) = (ServerKind::SeekDb, ServerOptions::destination);
@@ -200,4 +217,5 @@ async fn oceanbase_stops_and_goes_on_long() {
         .await
         .unwrap();
     Box::pin(both_have(&mut a, &mut b, "3z")).await;
+    Box::pin(ddl_is_confirmed(&mut a, &mut b)).await;
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{Claim, Failure, LOST_ROWS, LoggedDdl, TablePair, Watermark, codes};
+use oms_core::{Claim, Failure, LOST_ROWS, LoggedDdl, TablePair, UNSEEN_WRITES, Watermark, codes};
 use oms_plan::ProjectRole;
 use oms_transform::MergedTables;
 
@@ -131,6 +131,7 @@ impl RunDdl {
 
         if !self.replicates_ddl() {
             self.refuse_lost_rows(ddl)?;
+            refuse_unseen_writes(&ddl.logged)?;
         }
 
         match (&self.origin, &self.truncation) {
@@ -142,6 +143,22 @@ impl RunDdl {
             }
             (SchemaOrigin::Catalog, None) => Err(self.manual.stop(&ddl.logged).await),
         }
+    }
+}
+
+/// Fails where a bidirectional project's log may lack a table's last writes before DDL. Nothing copies such a table again, and a
+/// confirmation would pass them in silence.
+fn refuse_unseen_writes(logged: &LoggedDdl) -> Result<(), Failure> {
+    match logged.statement.strip_prefix(UNSEEN_WRITES) {
+        Some(statement) if !logged.context.unrelated => {
+            let table = statement
+                .trim()
+                .trim_start_matches("ALTER TABLE ")
+                .trim_end_matches(" FORCE");
+            let message = format!("{table}: the log lacks its last changes before DDL");
+            Err(Failure::new(codes::src::REDEFINED, message).at_position(&logged.position))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -136,6 +136,7 @@ impl ProjectTopology {
             selection_changes: selection_changes(peer),
             replicates_ddl: spec_of(peer).replicates_ddl(),
             wants_transactions: true,
+            wants_ddl: capabilities.prefers_transactions,
             loop_filter: Some(LoopFilter::of(&self.project).with_notes()),
             spill_dir: Some(self.logs_dir.clone()),
             ..SourceOptions::default()

@@ -142,6 +142,9 @@ phrases! {
     "actors/src/components/incr_sync/ddl.rs" {
         NEEDS_REBUILD = "rebuild the table",
     }
+    "actors/src/factory/advice.rs" {
+        CANNOT_FOLLOW = "only a new project can have it",
+    }
     "actors/model/plan/src/ends.rs" {
         CANNOT_MERGE = "cannot be merged",
     }

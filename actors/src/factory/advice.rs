@@ -15,12 +15,36 @@ const COMMANDS: [(&str, Operation); 3] = [
     ("objects add", Operation::AddObjects),
     ("--skip-transaction", Operation::SkipTransaction),
 ];
+/// The setting that advice names for the replication of later DDL.
+const FOLLOW_DDL: &str = "incremental.ddl=follow";
 
 impl AssignedComponent<'_> {
     /// The commands that the project refuses, each with the reason.
     pub(super) fn refused_commands(&self) -> Vec<(&'static str, String)> {
         let refused = |(command, operation)| Some((command, self.obstacle(operation)?.to_string()));
-        COMMANDS.into_iter().filter_map(refused).collect()
+        let follow = self
+            .obstacle_to_following()
+            .map(|why| (FOLLOW_DDL, why.to_owned()));
+        COMMANDS.into_iter().filter_map(refused).chain(follow).collect()
+    }
+
+    /// Why the project cannot turn on DDL replication now that it has started.
+    fn obstacle_to_following(&self) -> Option<&'static str> {
+        let project = self.project.public.as_ref()?;
+        let has_opposite = || {
+            let state = self.factory.metadata.state();
+            state.is_ok_and(|state| state.opposite_project(project).is_some())
+        };
+
+        if self.spec.replicates_ddl() {
+            None
+        } else if self.spec.is_bidirectional() || !project.reverse_of.is_empty() || has_opposite() {
+            Some("DDL is replicated in one direction only")
+        } else if self.source.capabilities().net_changes {
+            Some("from this source, only a new project can have it")
+        } else {
+            None
+        }
     }
 }
 

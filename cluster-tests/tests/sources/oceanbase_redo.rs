@@ -4,7 +4,7 @@ use oms_testbed::{Scenario, ServerKind};
 
 use crate::{
     usage::stop_advice::{ends, launch, sql, stop},
-    wording::NEEDS_REBUILD,
+    wording::{CANNOT_FOLLOW, NEEDS_REBUILD},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,7 +36,8 @@ async fn ddl_is_confirmed_and_a_transaction_is_skipped() {
         "INSERT INTO d.t VALUES (4, 4, 4)",
     ];
     sql(&s.source, &around).await;
-    stop(&s, "OMS-APPLY-0003");
+    let said = stop(&s, "OMS-APPLY-0003");
+    assert!(said.contains(CANNOT_FOLLOW), "{said}");
     sql(&s.destination, &[alter]).await;
     ends(0, &s, "project resume p --ddl-applied --yes");
     ends(0, &s, "project wait p --timeout 2m");

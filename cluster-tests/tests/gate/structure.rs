@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Crates in layers: a crate may depend on crates of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["oms-types", "oms-charset", "oms-sql", "oms-redo"],
+    &["oms-types", "oms-charset", "oms-sql"],
     &["oms-core", "oms-proto", "oms-kv", "oms-config", "oms-telemetry"],
     &[
         "oms-changelog",
@@ -15,6 +15,7 @@ const LAYERS: &[&[&str]] = &[
         "oms-codec",
         "oms-transform",
         "oms-session",
+        "oms-redo",
     ],
     &["oms-plan"],
     &["oms-apply", "oms-batch", "oms-verify"],

@@ -6,6 +6,7 @@
 //! identifies the type. The mark is white space, so the text remains valid JSON, and no server prints it.
 
 mod canonical;
+mod double;
 mod long_numbers;
 mod sql;
 mod syntax;
@@ -13,6 +14,7 @@ mod syntax;
 use std::borrow::Cow;
 
 pub use canonical::canonical;
+pub use double::double_text;
 pub use long_numbers::{has_long_number, replace_long_numbers};
 pub use sql::{JsonParseContext, expression};
 use syntax::{JsonNode, JsonNumber, JsonToken, JsonTokens, NodeContent, TypedString};

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use oms_core::json::TYPE_MARK;
+use oms_core::json::{TYPE_MARK, double_text};
 
 use crate::capture::{
     bytes_reader::BytesReader,
@@ -36,7 +36,10 @@ pub(crate) fn write_scalar(scalar: &Scalar<'_>, out: &mut String) -> Result<(), 
         Scalar::UInt(n) => {
             let _ = write!(out, "{n}");
         }
-        Scalar::Double(n) => write_double(*n, out)?,
+        Scalar::Double(n) => {
+            let text = double_text(*n).ok_or_else(|| EventError::corrupt("a JSON number is not finite"))?;
+            out.push_str(&text);
+        }
         Scalar::String(text) => write_string(text, out),
         Scalar::Opaque(field_type, bytes) => write_opaque(*field_type, bytes, out)?,
     }
@@ -69,57 +72,6 @@ pub(crate) fn write_string(text: &str, out: &mut String) {
     }
     out.push_str(text.get(plain..).unwrap_or_default());
     out.push('"');
-}
-
-/// Appends the shortest digits that parse to the same number, with an exponent below 10^-15 and for whole numbers from
-/// 10^15. The text never looks like an integer.
-fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
-    if !n.is_finite() {
-        return Err(EventError::corrupt("a JSON number is not finite"));
-    }
-    if n == 0.0 {
-        out.push_str(if n.is_sign_negative() { "-0.0" } else { "0.0" });
-        return Ok(());
-    }
-
-    // Unlike `LowerExp`, Ryu and the server take the even one of two last digits that are equally near.
-    let mut buffer = ryu::Buffer::new();
-    let text = buffer.format_finite(n);
-    let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
-    let fraction = mantissa.split_once('.').map_or("", |(_, fraction)| fraction);
-    let all: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-    let significant = all.trim_start_matches('0');
-    let digits = significant.trim_end_matches('0');
-
-    if n < 0.0 {
-        out.push('-');
-    }
-    // Position of the point relative to the first digit.
-    let point =
-        exponent.parse::<i32>().unwrap_or_default() + significant.len() as i32 - fraction.len() as i32;
-    if point >= -14 && (point <= 15 || point < digits.len() as i32) {
-        if point <= 0 {
-            out.push_str("0.");
-            out.extend((point..0).map(|_| '0'));
-            out.push_str(digits);
-        } else {
-            let point = point as usize;
-            let (whole, fraction) = digits.split_at_checked(point).unwrap_or((digits, ""));
-            out.push_str(whole);
-            out.extend((whole.len()..point).map(|_| '0'));
-            out.push('.');
-            out.push_str(if fraction.is_empty() { "0" } else { fraction });
-        }
-    } else {
-        let (first, rest) = digits.split_at_checked(1).unwrap_or((digits, ""));
-        out.push_str(first);
-        if !rest.is_empty() {
-            out.push('.');
-            out.push_str(rest);
-        }
-        let _ = write!(out, "e{}", point - 1);
-    }
-    Ok(())
 }
 
 /// Appends a value of an SQL type.
@@ -194,33 +146,6 @@ fn write_base64(field_type: u8, bytes: &[u8], out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn double(n: f64) -> String {
-        let mut out = String::new();
-        write_double(n, &mut out).unwrap();
-        out
-    }
-
-    #[test]
-    fn doubles_as_the_server_prints_them() {
-        let cases = [
-            (1.0, "1.0"),
-            (-1.5, "-1.5"),
-            (0.1, "0.1"),
-            (123456789012345.0, "123456789012345.0"),
-            (1e15, "1e15"),
-            (1234567890123456.8, "1234567890123456.8"),
-            (562949953421312.0 + 0.25, "562949953421312.2"),
-            (1e20, "1e20"),
-            (1.25e-7, "0.000000125"),
-            (1e-20, "1e-20"),
-            (1.7976931348623157e308, "1.7976931348623157e308"),
-            (3.0e100, "3e100"),
-        ];
-        for (n, text) in cases {
-            assert_eq!(double(n), text);
-        }
-    }
 
     #[test]
     fn strings_are_escaped() {

@@ -75,7 +75,7 @@ fn scalar_text(kind: u8, mut cursor: Cursor<'_>) -> Option<String> {
         BOOLEAN => Some((cursor.byte().ok()? != 0).to_string()),
         SIGNED => Some(cursor.var().ok()?.cast_signed().to_string()),
         UNSIGNED => Some(cursor.var().ok()?.to_string()),
-        DOUBLE => scalar::double(f64::from_le_bytes(cursor.fixed().ok()?)),
+        DOUBLE => oms_core::json::double_text(f64::from_le_bytes(cursor.fixed().ok()?)),
         DECIMAL => scalar::decimal(cursor),
         OPAQUE => scalar::opaque(cursor),
         _ => scalar::temporal(&read_temporal(kind, cursor)?),

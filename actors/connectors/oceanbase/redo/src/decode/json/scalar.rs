@@ -1,4 +1,4 @@
-//! The texts of JSON's numbers, times and opaque values.
+//! The texts of JSON's decimals, times and opaque values.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -6,50 +6,6 @@ use num_bigint::BigInt;
 
 use crate::decode::key::{self, ColumnValue};
 use crate::decode::wire::Cursor;
-
-/// A double has no exponent if its point is so many places after the start of its first digit.
-const PLAIN_POINTS: std::ops::RangeInclusive<i32> = -14..=15;
-
-/// The shortest digits that give the same number. The text never looks like an integer.
-pub(super) fn double(number: f64) -> Option<String> {
-    let sign = if number.is_sign_negative() { "-" } else { "" };
-    if number == 0.0 {
-        return Some(format!("{sign}0.0"));
-    }
-
-    let (digits, point) = shortest_digits(number.abs())?;
-    let places = point.unsigned_abs() as usize;
-    let has_point_inside = point > 0 && places < digits.len();
-
-    Some(if has_point_inside {
-        let (whole, fraction) = digits.split_at(places);
-        format!("{sign}{whole}.{fraction}")
-    } else if !PLAIN_POINTS.contains(&point) {
-        let (first, rest) = digits.split_at_checked(1)?;
-        let separator = if rest.is_empty() { "" } else { "." };
-        format!("{sign}{first}{separator}{rest}e{}", point - 1)
-    } else if point > 0 {
-        format!("{sign}{digits:0<places$}.0")
-    } else {
-        format!("{sign}0.{}{digits}", "0".repeat(places))
-    })
-}
-
-/// The digits without zeros at their ends, and the place of the point. Like the server, and unlike `Display`, Ryu takes the even
-/// one of two last digits that are equally near.
-fn shortest_digits(magnitude: f64) -> Option<(String, i32)> {
-    let mut buffer = ryu::Buffer::new();
-    let text = magnitude
-        .is_finite()
-        .then(|| buffer.format_finite(magnitude).to_owned())?;
-    let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-
-    let all = [whole, fraction].concat();
-    let significant = all.trim_start_matches('0');
-    let point = exponent.parse::<i32>().ok()? + significant.len() as i32 - fraction.len() as i32;
-    Some((significant.trim_end_matches('0').to_owned(), point))
-}
 
 /// A decimal is printed with the scale that it states, unless that is negative. A quotient stores more digits, which are rounded.
 pub(super) fn decimal(mut cursor: Cursor<'_>) -> Option<String> {

@@ -6,6 +6,7 @@
 
 mod any_bytes;
 mod assembler;
+mod change_order;
 mod decode;
 mod earlier;
 mod error;

@@ -198,6 +198,7 @@ impl RedoReader {
             commit_scn,
             gaps: unread.collect(),
             stores: Vec::new(),
+            spill: self.spill.clone(),
         };
         for (_, part) in joined.parts {
             transaction.gaps.extend(part.gaps);

@@ -157,7 +157,7 @@ fn write_item(output: &mut Vec<u8>, tag: u8, numbers: [u64; 2], strings: [&[u8];
     }
 }
 
-fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+pub(crate) fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     input.read_exact(&mut bytes)?;
     Ok(bytes)

@@ -1,13 +1,13 @@
 //! A committed transaction, as the reader emits it.
 
 use std::io;
+use std::sync::Arc;
 
+use crate::change_order::{ChangePlace, PlaceSorter, RUN_PLACES, SortedPlaces};
 use crate::large_values::LargeValues;
 use crate::row_store::{RowReader, RowStore};
+use crate::spool::SpillFile;
 use crate::{ColumnValue, RedoError, RowChange, RowOperation, StreamId, TabletId};
-
-/// Sorting a transaction takes 24 bytes of memory for each row.
-const MAX_SORTED_ROWS: usize = 2 << 20;
 
 /// A committed transaction, with its rows from all streams.
 #[derive(Debug)]
@@ -19,6 +19,7 @@ pub struct Transaction {
     /// The changes that its rows do not name.
     pub gaps: Vec<Gap>,
     pub(crate) stores: Vec<RowStore>,
+    pub(crate) spill: Arc<SpillFile>,
 }
 
 impl Transaction {
@@ -29,8 +30,8 @@ impl Transaction {
         self.stores.into_iter().flat_map(RowStore::into_rows)
     }
 
-    /// The changes of the tablets that have a rank: by rank, and then in the order in which they were made. `None` if they are too many
-    /// to be sorted.
+    /// The changes of the tablets that have a rank: by rank, and then in the order in which they were made. `None` if their large
+    /// values have too many pieces.
     ///
     /// They have images if the reader [keeps them](crate::ReaderConfig::keeps_images), and with them their large values, whose
     /// tablets must have no rank. The spill file is read as by [`Self::rows`].
@@ -39,64 +40,51 @@ impl Transaction {
     /// [`RedoError::Spill`].
     pub fn changes(self, rank_of: impl Fn(TabletId) -> Option<u8>) -> Result<Option<Changes>, RedoError> {
         let mut readers: Vec<RowReader> = self.stores.into_iter().map(RowStore::into_reader).collect();
-        let mut places = Vec::new();
+        let mut sorter = PlaceSorter::new(self.spill, RUN_PLACES);
         for (part, reader) in (0..).zip(&mut readers) {
             while let Some(place) = reader.next_place()? {
                 let Some(rank) = rank_of(place.tablet) else {
                     continue;
                 };
-                if places.len() == MAX_SORTED_ROWS {
-                    return Ok(None);
-                }
-                places.push(SortedPlace {
+                sorter.push(ChangePlace {
                     rank,
                     number: place.sequence.number(),
                     writes: !place.is_delete,
                     part,
                     offset: place.offset,
-                });
+                })?;
             }
         }
 
-        places.sort_unstable();
+        let places = sorter.finish()?;
 
-        let large_values = match places.is_empty() {
-            true => Some(LargeValues::default()),
-            false => LargeValues::find(&mut readers, |tablet| rank_of(tablet).is_some())?,
+        let large_values = match places.remaining() {
+            0 => Some(LargeValues::default()),
+            _ => LargeValues::find(&mut readers, |tablet| rank_of(tablet).is_some())?,
         };
         Ok(large_values.map(|large_values| Changes {
             readers,
-            places: places.into_iter(),
+            places,
             large_values,
         }))
     }
-}
-
-/// On CE, the delete and the insert of a changed key share a sequence number.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct SortedPlace {
-    rank: u8,
-    number: u64,
-    writes: bool,
-    part: u32,
-    offset: u64,
 }
 
 /// The iterator of [`Transaction::changes`].
 #[derive(Debug)]
 pub struct Changes {
     readers: Vec<RowReader>,
-    places: std::vec::IntoIter<SortedPlace>,
+    places: SortedPlaces,
     large_values: LargeValues,
 }
 
 impl Changes {
     /// The rank of the next change.
     pub fn next_rank(&self) -> Option<u8> {
-        self.places.as_slice().first().map(|place| place.rank)
+        self.places.peek().map(|place| place.rank)
     }
 
-    fn read(&mut self, place: &SortedPlace) -> io::Result<RowChange> {
+    fn read(&mut self, place: &ChangePlace) -> io::Result<RowChange> {
         let reader = self
             .readers
             .get_mut(place.part as usize)
@@ -113,12 +101,13 @@ impl Iterator for Changes {
     type Item = Result<RowChange, RedoError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let place = self.places.next()?;
-        Some(self.read(&place).map_err(RedoError::Spill))
+        let place = self.places.pop().transpose()?;
+        let change = place.and_then(|place| self.read(&place));
+        Some(change.map_err(RedoError::Spill))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        self.places.size_hint()
+        (self.places.remaining(), Some(self.places.remaining()))
     }
 }
 

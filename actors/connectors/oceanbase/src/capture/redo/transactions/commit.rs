@@ -180,8 +180,9 @@ fn sorted_changes(
         return Err(TransactionError::Undecodable(gap.cause.to_string()));
     }
 
-    let too_large = || TransactionError::Undecodable("it has too many rows to sort them".to_owned());
-    transaction.changes(rank)?.ok_or_else(too_large)
+    let too_large = "too many large values change (smaller transactions prevent that in future)";
+    let changes = transaction.changes(rank)?;
+    changes.ok_or_else(|| TransactionError::Undecodable(too_large.to_owned()))
 }
 
 fn put_in_order(

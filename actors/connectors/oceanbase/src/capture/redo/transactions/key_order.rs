@@ -5,8 +5,11 @@
 //!
 //! The log has a delete and an insert for a REPLACE or ON DUPLICATE KEY UPDATE. Consumers act on deletes, and a group restarts its
 //! counters, but that row was never gone. So both become one update, also if they were two statements.
+//!
+//! A very large transaction forgets the values that its emitted rows took. That stops only a later change that frees a value in one
+//! of their tables, so inserts and updates that keep their keys go on.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 use foldhash::fast::RandomState;
 use oms_core::{Row, RowBuilder};
@@ -16,7 +19,7 @@ use crate::capture::tenant::row_payload::DiffChange;
 
 /// The changes of a large transaction that are held back. The server checks its keys after far fewer.
 const WINDOW_BYTES: usize = 16 << 20;
-/// The values and rows that are remembered, in about 170 MiB. That serves the largest transaction, if it has one key to check.
+/// The values and rows that are remembered, in about 170 MiB.
 const MAX_ENTRIES: usize = 4 << 20;
 /// The taken values that wait to be sorted.
 const MAX_UNSORTED: usize = 64 << 10;
@@ -43,6 +46,10 @@ struct Slot {
 struct Takers {
     sorted: BTreeSet<(u64, usize)>,
     unsorted: Vec<(u64, usize)>,
+    /// The tables in which a value was taken.
+    tables: HashSet<u64, RandomState>,
+    /// Those of them whose values may be forgotten.
+    forgotten_tables: HashSet<u64, RandomState>,
 }
 
 impl Takers {
@@ -54,8 +61,13 @@ impl Takers {
         self.len() == 0
     }
 
-    fn add(&mut self, values: impl Iterator<Item = u64>, number: usize) {
+    fn add(&mut self, table: u64, values: impl Iterator<Item = u64>, number: usize) {
+        let earlier = self.unsorted.len();
         self.unsorted.extend(values.map(|value| (value, number)));
+        if self.unsorted.len() > earlier {
+            self.tables.insert(table);
+        }
+
         if self.unsorted.len() >= MAX_UNSORTED {
             self.sort();
         }
@@ -63,6 +75,12 @@ impl Takers {
 
     fn sort(&mut self) {
         self.sorted.extend(self.unsorted.drain(..));
+    }
+
+    fn forget_before(&mut self, first_kept: usize) {
+        self.sorted.retain(|(_, number)| *number >= first_kept);
+        self.unsorted.retain(|(_, number)| *number >= first_kept);
+        self.forgotten_tables.clone_from(&self.tables);
     }
 
     /// The first change from `since` on that has taken a value.
@@ -105,29 +123,30 @@ impl KeyOrder {
             self.deletes = HashMap::default();
         }
 
+        let table = keys.table_id;
         let change = match change {
             DiffChange::Insert(after) => {
                 let deleted = self.take_delete(keys, &after);
-                self.takers.add(keys.values(&after, None), number);
+                self.takers.add(table, keys.values(&after, None), number);
                 Some(match deleted {
                     Some(before) => DiffChange::Update { before, after },
                     None => DiffChange::Insert(after),
                 })
             }
             DiffChange::Update { before, after } => {
-                match self.latest_place(keys.values(&before, Some(&after)), row) {
+                match self.latest_place(table, keys.values(&before, Some(&after)), row)? {
                     Some(place) => {
                         self.delete_early(place, scope, before)?;
-                        self.takers.add(keys.values(&after, None), number);
+                        self.takers.add(table, keys.values(&after, None), number);
                         Some(DiffChange::Insert(after))
                     }
                     None => {
-                        self.takers.add(keys.values(&after, Some(&before)), number);
+                        self.takers.add(table, keys.values(&after, Some(&before)), number);
                         Some(DiffChange::Update { before, after })
                     }
                 }
             }
-            DiffChange::Delete(before) => match self.latest_place(keys.values(&before, None), row) {
+            DiffChange::Delete(before) => match self.latest_place(table, keys.values(&before, None), row)? {
                 Some(place) => {
                     self.delete_early(place, scope, before)?;
                     None
@@ -151,14 +170,43 @@ impl KeyOrder {
             bytes,
         });
 
-        match self.takers.len() + self.last_changes.len() {
-            ..=MAX_ENTRIES => Ok(()),
-            _ => Err(BeyondWindow),
+        self.limit_entries(MAX_ENTRIES)
+    }
+
+    fn entries(&self) -> usize {
+        self.takers.len() + self.last_changes.len()
+    }
+
+    /// Beyond the limit, forgets released changes until half of it is free.
+    fn limit_entries(&mut self, limit: usize) -> Result<(), BeyondWindow> {
+        if self.entries() <= limit {
+            return Ok(());
+        }
+
+        // A forgotten row seems to have held its values from the start. Any taker that it finds by mistake is released too.
+        let first_kept = self.released;
+        self.last_changes.retain(|_, number| *number >= first_kept);
+        if self.entries() > limit / 2 {
+            self.takers.forget_before(first_kept);
+        }
+
+        match self.entries() > limit / 2 {
+            true => Err(BeyondWindow),
+            false => Ok(()),
         }
     }
 
     /// The change before which a row must free these values, if another row has taken one since this row's last change.
-    fn latest_place(&mut self, values: impl Iterator<Item = u64>, row: &RowId) -> Option<usize> {
+    fn latest_place(
+        &mut self,
+        table: u64,
+        mut values: impl Iterator<Item = u64>,
+        row: &RowId,
+    ) -> Result<Option<usize>, BeyondWindow> {
+        if self.takers.forgotten_tables.contains(&table) && values.next().is_some() {
+            return Err(BeyondWindow);
+        }
+
         let places = values.filter_map(|value| {
             let held_since = self
                 .last_changes
@@ -166,7 +214,7 @@ impl KeyOrder {
                 .map_or(0, |number| number + 1);
             self.takers.first(value, held_since)
         });
-        places.min()
+        Ok(places.min())
     }
 
     fn slot(&mut self, number: usize) -> Option<&mut Slot> {
@@ -220,8 +268,6 @@ impl KeyOrder {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
-
     use oms_core::{Column, Key, KeyPart, TableName, TableSchema, Value};
     use oms_redo::TabletId;
     use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
@@ -380,6 +426,63 @@ mod tests {
         let shifted = (id + 1, Some([id + 1, id + 1, 0]), Some([id + 2, id + 1, 0]));
         assert_eq!(push(&mut order, &keys, shifted), Ok(()));
         let holder_of_first_value = (0, Some([2, 0, 0]), None);
+        assert_eq!(push(&mut order, &keys, holder_of_first_value), Err(BeyondWindow));
+    }
+
+    /// Orders a statement in batches of 10 changes, with memory for 100 entries. Returns the number of emitted changes.
+    fn push_bulk(
+        order: &mut KeyOrder,
+        keys: &UniqueKeys,
+        change_of: impl Fn(u64) -> Logged,
+    ) -> Result<usize, BeyondWindow> {
+        let mut emitted = 0;
+        for batch in 0..100 {
+            for id in batch * 10..(batch + 1) * 10 {
+                push(order, keys, change_of(id))?;
+                order.limit_entries(100)?;
+                assert!(order.entries() <= 100);
+            }
+            emitted += order.release(true).count();
+        }
+        Ok(emitted)
+    }
+
+    fn inserted(id: u64) -> Logged {
+        (id, None, Some([id, id, 0]))
+    }
+
+    fn counted(id: u64) -> Logged {
+        (id, Some([id, id, 0]), Some([id, id, 1]))
+    }
+
+    fn deleted(id: u64) -> Logged {
+        (id, Some([id, id, 1]), None)
+    }
+
+    #[test]
+    fn bulk_statements_of_any_size_pass_in_bounded_memory() {
+        let mut order = KeyOrder::default();
+        let table = keys();
+        let mut other = keys();
+        other.table_id += 1;
+
+        // One taken value makes the order remember rows. Forgetting them stops nothing.
+        push(&mut order, &table, inserted(5_000)).unwrap();
+        assert_eq!(push_bulk(&mut order, &table, counted), Ok(1_001));
+        assert_eq!(push_bulk(&mut order, &table, deleted), Ok(1_000));
+
+        assert_eq!(push_bulk(&mut order, &table, inserted), Ok(1_000));
+        assert_eq!(push_bulk(&mut order, &table, counted), Ok(1_000));
+        assert_eq!(push_bulk(&mut order, &other, deleted), Ok(1_000));
+    }
+
+    #[test]
+    fn no_value_is_freed_in_a_table_whose_taken_values_are_forgotten() {
+        let mut order = KeyOrder::default();
+        let keys = keys();
+        assert_eq!(push_bulk(&mut order, &keys, inserted), Ok(1_000));
+
+        let holder_of_first_value = (5_000, Some([0, 5_000, 0]), None);
         assert_eq!(push(&mut order, &keys, holder_of_first_value), Err(BeyondWindow));
     }
 

@@ -36,6 +36,9 @@ fn log_item(name: &str, polls: bool, log: RedoLogProbe) -> PrecheckItem {
             "the data source polls, although the redo log can be read".to_owned(),
             "",
         ),
+        RedoLogProbe::Readable { partial_images, .. } if !partial_images.is_empty() => {
+            return partial_images_item(&partial_images);
+        }
         RedoLogProbe::Readable { .. } => {
             let message = "the queue gets every version of a row from the redo log";
             return PrecheckItem::passed(KEY, PrecheckSide::Source, message);
@@ -58,6 +61,28 @@ fn log_item(name: &str, polls: bool, log: RedoLogProbe) -> PrecheckItem {
     PrecheckItem::failed(KEY, PrecheckSide::Source, &failure, &actions.join(" ")).skippable()
 }
 
+/// The item of a stream whose log lacks values under these settings, each with the assignment that ends that.
+fn partial_images_item(settings: &[(String, &str)]) -> PrecheckItem {
+    let findings: Vec<&str> = settings.iter().map(|(finding, _)| finding.as_str()).collect();
+    let message = format!(
+        "{}: the redo log lacks values, so the stream would stop at a large transaction, or at one that changes a row twice",
+        findings.join(" and ")
+    );
+
+    let statements: Vec<String> = settings
+        .iter()
+        .map(|(_, assignment)| format!("`SET GLOBAL {assignment}`"))
+        .collect();
+    let action = format!(
+        "Run {} at the source, and let the applications reconnect. If the net changes of such transactions will do, \
+         add `MQ_NET_CHANGES` to `precheck.skip`.",
+        statements.join(" and ")
+    );
+
+    let failure = Failure::new(codes::message::LOSS_NOT_ACCEPTED, message);
+    PrecheckItem::failed(KEY, PrecheckSide::Source, &failure, &action).skippable()
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -72,6 +97,7 @@ mod tests {
             is_proven: false,
             took: Duration::ZERO,
             reach: String::new(),
+            partial_images: Vec::new(),
         };
         let closed = RedoLogProbe::Unreadable {
             reason: "it is closed".to_owned(),
@@ -86,5 +112,21 @@ mod tests {
             assert_eq!(item.action.contains("update ob --capture redo"), polls);
             assert!(item.action.contains("update ob --capture polling"));
         }
+    }
+
+    #[test]
+    fn a_log_with_partial_images_is_refused_with_the_statement_that_repairs_it() {
+        let setting = "binlog_row_image is MINIMAL";
+        let log = RedoLogProbe::Readable {
+            is_proven: false,
+            took: Duration::ZERO,
+            reach: String::new(),
+            partial_images: vec![(setting.to_owned(), "binlog_row_image = 'FULL'")],
+        };
+
+        let item = log_item("ob", false, log);
+        assert_eq!(item.status, PrecheckStatus::Failed);
+        assert!(item.message.contains(setting));
+        assert!(item.action.contains("`SET GLOBAL binlog_row_image = 'FULL'`"));
     }
 }

@@ -24,6 +24,8 @@ pub enum RedoLogProbe {
         took: Duration,
         /// Completes "it reaches back".
         reach: String,
+        /// The global settings under which the log lacks values, each with the assignment that ends that.
+        partial_images: Vec<(String, &'static str)>,
     },
     /// Polling cycles scan.
     Unreadable {

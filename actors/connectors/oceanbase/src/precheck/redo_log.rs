@@ -21,6 +21,12 @@ const OPEN_SERVICE: &str = "`ALTER SYSTEM SET enable_rpc_service = true` opens i
 const OPEN_PORTS: &str = "Let the nodes reach the servers' RPC ports directly, not through ODP, or name other addresses in `redo_log`.";
 const TURN_ON: &str = "Set `redo_log` to `auto`. The log is then read without TLS.";
 
+/// The variables that leave values out of the log: each with the value that does not, and its assignment.
+const IMAGE_VARIABLES: [(&str, &str, &str); 2] = [
+    ("binlog_row_image", "FULL", "binlog_row_image = 'FULL'"),
+    ("log_row_value_options", "", "log_row_value_options = ''"),
+];
+
 /// Finds the log's present end. It fetches single groups only, so the log's size does not matter. Changes no data and no setting.
 pub(crate) async fn probe(endpoint: &Endpoint, access: &RedoLogAccess) -> RedoLogProbe {
     if *access == RedoLogAccess::Off {
@@ -92,6 +98,7 @@ async fn try_log(endpoint: &Endpoint, access: &RedoLogAccess) -> Result<RedoLogP
         is_proven: log.is_trusted(),
         took,
         reach: reach.unwrap_or_else(|failure| format!("an unknown time ({failure})")),
+        partial_images: partial_images(&image_variables(&mut conn).await?),
     })
 }
 
@@ -108,6 +115,28 @@ fn unreadable(reason: &ScanReason) -> RedoLogProbe {
         remedy,
         is_timeout: false,
     }
+}
+
+/// The global values of those [`IMAGE_VARIABLES`] that this release has, by name.
+async fn image_variables(conn: &mut Conn) -> Result<Vec<(String, String)>, Failure> {
+    let names = IMAGE_VARIABLES.map(|(name, ..)| name).join("','");
+    let query = format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('{names}')");
+    let rows = conn.query(query).await;
+    let rows: Vec<(String, Option<String>)> = rows.map_err(|error| failure(error, Side::Source))?;
+    let variables = rows
+        .into_iter()
+        .map(|(name, value)| (name, value.unwrap_or_default()));
+    Ok(variables.collect())
+}
+
+fn partial_images(variables: &[(String, String)]) -> Vec<(String, &'static str)> {
+    let settings = IMAGE_VARIABLES
+        .into_iter()
+        .filter_map(|(name, full, assignment)| {
+            let (_, value) = variables.iter().find(|(found, _)| found == name)?;
+            (!value.eq_ignore_ascii_case(full)).then(|| (format!("{name} is {value}"), assignment))
+        });
+    settings.collect()
 }
 
 /// How far the log reaches back, with the parameter that shortens that.
@@ -170,6 +199,28 @@ mod tests {
         });
         assert_eq!(silent.method, CaptureMethod::Unspecified);
         assert_eq!(silent.reason, "no answer");
+    }
+
+    #[test]
+    fn only_variables_that_leave_values_out_are_named() {
+        let variables = |image: &str, options: &str| {
+            [("binlog_row_image", image), ("log_row_value_options", options)]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        };
+        assert!(partial_images(&variables("FULL", "")).is_empty());
+        assert!(partial_images(&[]).is_empty());
+
+        let expected = [
+            (
+                "binlog_row_image is MINIMAL".to_owned(),
+                "binlog_row_image = 'FULL'",
+            ),
+            (
+                "log_row_value_options is partial_json".to_owned(),
+                "log_row_value_options = ''",
+            ),
+        ];
+        assert_eq!(partial_images(&variables("MINIMAL", "partial_json")), expected);
     }
 
     #[test]

@@ -64,8 +64,7 @@ pub(crate) async fn find_foreign_writes(
         family: project.family().to_owned(),
         own_commits: HashMap::new(),
     };
-    // This query fails if that SCN is too old. A table's query could not distinguish that from a rename.
-    search.has_own_commit(from.saturating_sub(1), from).await?;
+    search.check_retained(from).await?;
 
     let captured = Box::pin(CapturedWrites::read(endpoint, redo_log, tables, since, present)).await?;
     let to = captured.until;
@@ -77,10 +76,12 @@ pub(crate) async fn find_foreign_writes(
             continue;
         };
         match Box::pin(search.origin_of_writes(table, writes, to)).await {
+            Ok(ChangeOrigin::Own) => {}
             Ok(ChangeOrigin::Other) => written.push(table.clone()),
             Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
             Err(failure) if !is_rewritten(&failure) => return Err(failure),
-            Ok(ChangeOrigin::Own) | Err(_) => {}
+            // The start may have expired during the search.
+            Err(_) => search.check_retained(from).await?,
         }
     }
 
@@ -164,6 +165,11 @@ impl WriterSearch {
             Err(failure) if failure.code() == codes::src::REDEFINED => Ok(false),
             found => found.map(|rows| !rows.is_empty()),
         }
+    }
+
+    /// Fails if an SCN is too old to be read. A table's query could not distinguish that from a rename.
+    async fn check_retained(&mut self, scn: u64) -> Result<(), Failure> {
+        self.has_own_commit(scn.saturating_sub(1), scn).await.map(drop)
     }
 
     async fn is_own_commit(&mut self, commit: u64) -> Result<bool, Failure> {

@@ -19,9 +19,8 @@ use crate::{
 pub enum Position {
     /// In the binary log of a server of the MySQL family. Shared: each transaction hands its position to several owners.
     Binlog(Arc<BinlogPosition>),
-    /// A point between two polling cycles of a source that is read by comparing its states. Boxed: it is rare, and
-    /// would make each event of a log larger.
-    Scn(Box<ScnPosition>),
+    /// After a transaction of OceanBase's redo log, or after a polling cycle. Shared for the same reason.
+    Scn(Arc<ScnPosition>),
     /// In PostgreSQL's write-ahead log. Boxed, so that positions of other sources stay small.
     Lsn(Box<LsnPosition>),
     /// In the changes of TiDB.
@@ -56,7 +55,7 @@ impl From<BinlogPosition> for Position {
 
 impl From<ScnPosition> for Position {
     fn from(at: ScnPosition) -> Self {
-        Self::Scn(Box::new(at))
+        Self::Scn(Arc::new(at))
     }
 }
 

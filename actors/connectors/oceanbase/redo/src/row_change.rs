@@ -1,5 +1,7 @@
 //! One change of a row, with its images.
 
+use std::borrow::Cow;
+
 use crate::decode::Dialect;
 use crate::decode::cell::{StoredType, read_cell, read_large};
 use crate::decode::image::{Cell, read_cells};
@@ -8,22 +10,35 @@ use crate::{ColumnValue, RowKey, RowOperation};
 
 /// What the log tells of one column in one version of a row.
 #[derive(Debug, Clone, PartialEq)]
-pub enum LoggedValue {
-    /// The value, which may be `NULL`.
+pub enum LoggedValue<'c> {
+    /// A value other than [`Self::Bytes`]. It may be `NULL`.
     Known(ColumnValue),
+    /// A string or geometry, as in [`ColumnValue::Bytes`]. It is borrowed from the change where possible.
+    Bytes(Cow<'c, [u8]>),
     /// A large value outside its row that the whole transaction leaves as it is. The snapshots before and at the commit both show it.
     Unchanged,
     /// The log lacks the value for another reason: a minimal image, a partial update, or a column that is younger than the image.
     Missing,
 }
 
+impl LoggedValue<'_> {
+    fn into_owned(self) -> LoggedValue<'static> {
+        match self {
+            Self::Known(value) => LoggedValue::Known(value),
+            Self::Bytes(bytes) => LoggedValue::Bytes(bytes.into_owned().into()),
+            Self::Unchanged => LoggedValue::Unchanged,
+            Self::Missing => LoggedValue::Missing,
+        }
+    }
+}
+
 /// The versions of a row around one change, in the order of its storage: the key's columns, and then the others by their ids.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RowImages {
+pub struct RowImages<'c> {
     /// `None` for an insert.
-    pub old: Option<Vec<LoggedValue>>,
+    pub old: Option<Vec<LoggedValue<'c>>>,
     /// `None` for a delete.
-    pub new: Option<Vec<LoggedValue>>,
+    pub new: Option<Vec<LoggedValue<'c>>>,
     /// The stored length of the row's [unchanged](LoggedValue::Unchanged) values, each counted once.
     pub unchanged_bytes: u64,
     /// The stored columns that the table had when the change was made. `None` if the log has no image.
@@ -80,7 +95,7 @@ impl RowChange {
     ///
     /// # Errors
     /// [`UnknownImage`] for an unknown row format or form of a value, and for an image with more columns than `types`.
-    pub fn images(&self, types: &[StoredType]) -> Result<RowImages, UnknownImage> {
+    pub fn images(&self, types: &[StoredType]) -> Result<RowImages<'_>, UnknownImage> {
         let old_cells = self.cells(Version::Old, types.len())?;
         let new_cells = self.cells(Version::New, types.len())?;
         let values_unless =
@@ -161,27 +176,28 @@ impl RowChange {
         }
     }
 
-    fn value(
-        &self,
+    fn value<'c>(
+        &'c self,
         version: Version,
         column: usize,
         stored: StoredType,
-        cell: &Cell<'_>,
-    ) -> Result<LoggedValue, UnknownImage> {
-        let value = match cell.bytes() {
+        cell: &Cell<'c>,
+    ) -> Result<LoggedValue<'c>, UnknownImage> {
+        let value = match *cell {
             _ if stored == StoredType::UNUSED => return Ok(LoggedValue::Missing),
-            None if *cell == Cell::Null => Some(ColumnValue::Null),
-            None => return Ok(LoggedValue::Missing),
-            Some(bytes) if stored.is_large(self.dialect) && Locator::read(bytes).is_some() => {
+            Cell::Unassigned => return Ok(LoggedValue::Missing),
+            Cell::Null => return Ok(LoggedValue::Known(ColumnValue::Null)),
+            Cell::Bytes(bytes) if stored.is_large(self.dialect) && Locator::read(bytes).is_some() => {
                 let Some(content) = self.large_content(version, column) else {
                     return Ok(LoggedValue::Missing);
                 };
                 read_large(content, stored, self.dialect)
             }
-            Some(bytes) => read_cell(bytes, stored, self.dialect),
+            Cell::Bytes(bytes) => read_cell(bytes, stored, self.dialect),
+            Cell::Padded(bytes) => read_cell(&bytes, stored, self.dialect).map(LoggedValue::into_owned),
         };
 
-        value.map(LoggedValue::Known).ok_or_else(|| UnknownImage {
+        value.ok_or_else(|| UnknownImage {
             column: Some(column),
             reason: format!("a value of type {} has an unknown form", stored.number),
         })
@@ -199,28 +215,45 @@ mod tests {
     use super::*;
     use crate::TabletId;
 
+    fn delete(old_image: Vec<u8>) -> RowChange {
+        let row = RowKey {
+            tablet: TabletId(1),
+            operation: RowOperation::Delete,
+            key: Vec::new(),
+        };
+        RowChange {
+            row,
+            old_image,
+            new_image: Vec::new(),
+            large_values: Vec::new(),
+            dialect: Dialect::Ce,
+        }
+    }
+
     #[test]
     fn an_unknown_format_is_told_from_an_image_that_the_log_lacks() {
-        let images_of_delete = |old_image: Vec<u8>| {
-            let row = RowKey {
-                tablet: TabletId(1),
-                operation: RowOperation::Delete,
-                key: Vec::new(),
-            };
-            let change = RowChange {
-                row,
-                old_image,
-                new_image: Vec::new(),
-                large_values: Vec::new(),
-                dialect: Dialect::Ce,
-            };
-            change.images(&[StoredType { number: 4, scale: 0 }])
-        };
+        let types = [StoredType { number: 4, scale: 0 }];
 
-        let minimal = images_of_delete(Vec::new()).unwrap();
-        assert_eq!(minimal.old, Some(vec![LoggedValue::Missing]));
+        let minimal = delete(Vec::new());
+        assert_eq!(
+            minimal.images(&types).unwrap().old,
+            Some(vec![LoggedValue::Missing])
+        );
 
-        let unknown = images_of_delete(vec![9; 32]).unwrap_err();
+        let unknown = delete(vec![9; 32]).images(&types).unwrap_err();
         assert_eq!(unknown.to_string(), "a row image has the unknown format 9");
+    }
+
+    #[test]
+    fn a_string_is_borrowed_unless_its_cell_was_shortened() {
+        let change = delete(Vec::new());
+        let varchar = StoredType { number: 22, scale: 0 };
+
+        let whole = change.value(Version::Old, 0, varchar, &Cell::Bytes(b"text"));
+        assert!(matches!(whole, Ok(LoggedValue::Bytes(Cow::Borrowed(bytes))) if bytes == b"text"));
+
+        let padded = [7, 0, 0, 0, 0, 0, 0, 0];
+        let shortened = change.value(Version::Old, 0, varchar, &Cell::Padded(padded));
+        assert_eq!(shortened, Ok(LoggedValue::Bytes(Cow::Borrowed(&padded[..]))));
     }
 }

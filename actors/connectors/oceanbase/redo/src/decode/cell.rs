@@ -7,6 +7,7 @@ use super::key::{self, ColumnValue};
 use super::locator::{HAS_ID_FLAG, IN_ROW_FLAG};
 use super::wire::Cursor;
 use super::{Dialect, json};
+use crate::LoggedValue;
 
 /// A column's type, as `oceanbase.__all_column` has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,11 +29,11 @@ impl StoredType {
 }
 
 /// `None` for an unknown type or form, and for a large value that is stored outside its row.
-pub(crate) fn read_cell(bytes: &[u8], stored: StoredType, dialect: Dialect) -> Option<ColumnValue> {
+pub(crate) fn read_cell(bytes: &[u8], stored: StoredType, dialect: Dialect) -> Option<LoggedValue<'_>> {
     let unsigned = || padded(bytes).map(u64::from_le_bytes);
     let signed = || signed_number(bytes);
 
-    Some(match dialect.type_at_ce(stored.number) {
+    let value = match dialect.type_at_ce(stored.number) {
         1..=5 => ColumnValue::Signed(signed()?),
         6..=10 => ColumnValue::Unsigned(unsigned()?),
         11 | 13 => ColumnValue::Float(f32::from_le_bytes(*bytes.first_chunk()?)),
@@ -47,8 +48,8 @@ pub(crate) fn read_cell(bytes: &[u8], stored: StoredType, dialect: Dialect) -> O
         19 => key::date_from_days(i32::from_le_bytes(*bytes.first_chunk()?)).ok()?,
         20 => ColumnValue::Time { micros: signed()? },
         21 => key::year(*bytes.first()?),
-        22 | 23 | 27 => ColumnValue::Bytes(bytes.to_vec()),
-        _ if stored.is_large(dialect) => read_large(in_row(bytes)?, stored, dialect)?,
+        22 | 23 | 27 => return Some(LoggedValue::Bytes(bytes.into())),
+        _ if stored.is_large(dialect) => return read_large(in_row(bytes)?, stored, dialect),
         31 => ColumnValue::Bit(unsigned()?),
         32 => ColumnValue::Enum(unsigned()?),
         33 => ColumnValue::Set(unsigned()?),
@@ -58,7 +59,8 @@ pub(crate) fn read_cell(bytes: &[u8], stored: StoredType, dialect: Dialect) -> O
         52 => key::unpack_date(u32::from_le_bytes(*bytes.first_chunk()?)),
         53 => key::unpack_datetime(unsigned()?),
         _ => return None,
-    })
+    };
+    Some(LoggedValue::Known(value))
 }
 
 /// A little-endian number of 1 to 8 bytes.
@@ -69,15 +71,15 @@ pub(super) fn signed_number(bytes: &[u8]) -> Option<i64> {
 }
 
 /// The value of a type that [may be stored outside its row](StoredType::is_large), from its content.
-pub(crate) fn read_large(content: &[u8], stored: StoredType, dialect: Dialect) -> Option<ColumnValue> {
+pub(crate) fn read_large(content: &[u8], stored: StoredType, dialect: Dialect) -> Option<LoggedValue<'_>> {
     match dialect.type_at_ce(stored.number) {
-        47 => json::to_text(content).map(ColumnValue::Json),
+        47 => Some(LoggedValue::Known(ColumnValue::Json(json::to_text(content)?))),
         48 => {
             let (srid, rest) = content.split_at_checked(4)?;
             let (_version, shape) = rest.split_first()?;
-            Some(ColumnValue::Bytes([srid, shape].concat()))
+            Some(LoggedValue::Bytes([srid, shape].concat().into()))
         }
-        _ => Some(ColumnValue::Bytes(content.to_vec())),
+        _ => Some(LoggedValue::Bytes(content.into())),
     }
 }
 

@@ -89,7 +89,8 @@ impl<'c> Table<'c> {
         while let Some(transaction) = self.reader.next(scn).await.unwrap() {
             let rank = |tablet: TabletId| (tablet == self.tablet).then_some(0);
             for change in transaction.changes(rank).unwrap().unwrap() {
-                let images = change.unwrap().images(&self.types).unwrap();
+                let change = change.unwrap();
+                let images = change.images(&self.types).unwrap();
                 let version =
                     |values: Option<Vec<_>>| values.into_iter().flatten().map(text).collect::<Version>();
                 changes.push([version(images.old), version(images.new)]);
@@ -115,13 +116,13 @@ impl<'c> Table<'c> {
     }
 }
 
-fn text(value: LoggedValue) -> String {
+fn text(value: LoggedValue<'_>) -> String {
     match value {
         LoggedValue::Known(ColumnValue::Null) => "NULL".to_owned(),
         LoggedValue::Known(ColumnValue::Signed(number)) => number.to_string(),
-        LoggedValue::Known(ColumnValue::Bytes(bytes)) => String::from_utf8(bytes).unwrap(),
         LoggedValue::Known(ColumnValue::Json(text)) => text,
         LoggedValue::Known(other) => panic!("the table has no {other:?}"),
+        LoggedValue::Bytes(bytes) => String::from_utf8(bytes.into_owned()).unwrap(),
         LoggedValue::Unchanged => UNCHANGED.to_owned(),
         LoggedValue::Missing => MISSING.to_owned(),
     }

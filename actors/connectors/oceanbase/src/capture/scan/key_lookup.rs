@@ -225,16 +225,21 @@ pub(crate) fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Va
         ColumnValue::ZeroTimestamp => Value::Timestamp(0),
         ColumnValue::Time { micros } => Value::Time(Duration(micros)),
         ColumnValue::Year(year) => Value::Year(year),
-        ColumnValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
-        ColumnValue::Bytes(ref bytes) if matches!(column.ty, ColumnType::Geometry { .. }) => {
-            Value::Geometry(bytes)
-        }
-        ColumnValue::Bytes(ref bytes) => Value::Bytes(bytes),
+        ColumnValue::Bytes(ref bytes) => value_of_bytes(column, bytes),
         ColumnValue::Json(ref text) => Value::Json(text),
         ColumnValue::Bit(bits) => Value::Bit(bits),
         ColumnValue::Enum(number) => Value::Enum(number.try_into().ok()?),
         ColumnValue::Set(bits) => Value::Set(bits),
     })
+}
+
+/// Converts a string or geometry of the redo log.
+pub(crate) fn value_of_bytes<'v>(column: &Column, bytes: &'v [u8]) -> Value<'v> {
+    match &column.ty {
+        ColumnType::Geometry { .. } => Value::Geometry(bytes),
+        ty if ty.charset().is_some() => Value::Text(bytes),
+        _ => Value::Bytes(bytes),
+    }
 }
 
 /// The subscopes that read these keys. `None` if a row is missing that must be there at one of the SCNs.

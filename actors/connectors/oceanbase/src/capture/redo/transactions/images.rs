@@ -21,7 +21,10 @@ use super::{
     virtual_columns::{VirtualColumns, inputs_of},
 };
 use crate::{
-    capture::scan::{key_lookup::value_of, probe::PolledScope},
+    capture::scan::{
+        key_lookup::{value_of, value_of_bytes},
+        probe::PolledScope,
+    },
     row_identity::{HIDDEN_KEY, hidden_key_column},
     scn,
 };
@@ -53,7 +56,7 @@ pub(super) struct ImageDecoder {
     table: Arc<TableSchema>,
     types: Vec<StoredType>,
     /// For each stored column, its value in rows that were written before it was added.
-    initial_values: Vec<LoggedValue>,
+    initial_values: Vec<LoggedValue<'static>>,
     /// For each of the table's columns, its index in an image. A virtual one has none.
     places: Vec<Option<usize>>,
     /// The columns of the storage's key.
@@ -185,7 +188,7 @@ impl ImageDecoder {
         let bytes = change.size() + 2 * unchanged_bytes.min(BATCH_BYTES);
 
         let mut has_missing = false;
-        let mut row = |values: Vec<LoggedValue>| self.row(&values, &mut has_missing);
+        let mut row = |values: Vec<LoggedValue<'_>>| self.row(&values, &mut has_missing);
         let before = images.old.map(&mut row).transpose()?;
         let after = images.new.map(&mut row).transpose()?;
 
@@ -228,11 +231,15 @@ impl ImageDecoder {
         self.builder.finish().ok()
     }
 
-    fn row(&mut self, values: &[LoggedValue], has_missing: &mut bool) -> Result<Row, TransactionError> {
+    fn row(&mut self, values: &[LoggedValue<'_>], has_missing: &mut bool) -> Result<Row, TransactionError> {
         self.begin_row();
         for (column, place) in self.table.columns.iter().zip(&self.places) {
             let pushed = match place.and_then(|place| values.get(place)) {
                 Some(LoggedValue::Known(value)) => push_value(&mut self.builder, column, value),
+                Some(LoggedValue::Bytes(bytes)) => {
+                    self.builder.push(value_of_bytes(column, bytes));
+                    continue;
+                }
                 Some(LoggedValue::Missing) => None,
                 Some(LoggedValue::Unchanged) | None => {
                     self.builder.push(Value::Absent);

@@ -77,8 +77,8 @@ impl LinkJournal {
 
         let types = STORED_TYPES.map(|number| StoredType { number, scale: 0 });
         let values = entry.images(&types).ok().and_then(|images| images.new);
-        if let Some(LoggedValue::Known(Bytes(note))) = values.unwrap_or_default().pop() {
-            return Ok(note);
+        if let Some(LoggedValue::Bytes(note)) = values.unwrap_or_default().pop() {
+            return Ok(note.into_owned());
         }
 
         // The log lacks the note. Entries never change, so no snapshot is needed.

@@ -2,29 +2,30 @@
 
 use std::sync::Arc;
 
-use oms_redo::{ColumnValue, LoggedValue, ReaderConfig, RedoReader, StoredType, TabletId};
+use oms_redo::{ReaderConfig, RedoReader, StoredType, TabletId};
 use oms_testbed::Client;
 
+use crate::logged_versions::{MISSING, UNCHANGED, Version, read_versions};
 use crate::tenant::{Tenant, current_scn};
 
-/// A row's values as texts. Empty if there is no row.
-type Version = Vec<String>;
-
-const UNCHANGED: &str = "(unchanged)";
-const MISSING: &str = "(missing)";
 const BODY: usize = 2;
 const DOCUMENT: usize = 3;
 
 /// The table `versions`, which has at most one row, and a reader of its log.
-struct Table<'c> {
-    client: &'c mut Client,
+pub(crate) struct Table<'c> {
+    pub(crate) client: &'c mut Client,
     reader: RedoReader,
-    tablet: TabletId,
-    types: Vec<StoredType>,
+    pub(crate) tablet: TabletId,
+    pub(crate) types: Vec<StoredType>,
 }
 
 impl<'c> Table<'c> {
-    async fn create(client: &'c mut Client, tenant: Arc<Tenant>, tenant_id: u64, options: &str) -> Self {
+    pub(crate) async fn create(
+        client: &'c mut Client,
+        tenant: Arc<Tenant>,
+        tenant_id: u64,
+        options: &str,
+    ) -> Self {
         // With its further columns, a row has several clusters.
         let further: String = (0..40).map(|number| format!(", c{number} INT")).collect();
         let create = format!(
@@ -69,7 +70,7 @@ impl<'c> Table<'c> {
     }
 
     /// Runs steps of statements as one transaction. Returns the row before it, and after each step.
-    async fn write(&mut self, steps: &[&str]) -> Vec<Version> {
+    pub(crate) async fn write(&mut self, steps: &[&str]) -> Vec<Version> {
         self.client.query_drop("BEGIN").await.unwrap();
         let mut versions = vec![self.select().await];
         for step in steps {
@@ -82,21 +83,9 @@ impl<'c> Table<'c> {
     }
 
     /// The old and the new version of each change that has been committed since the last call.
-    async fn logged(&mut self) -> Vec<[Version; 2]> {
+    pub(crate) async fn logged(&mut self) -> Vec<[Version; 2]> {
         let scn = current_scn(self.client).await;
-        let mut changes = Vec::new();
-
-        while let Some(transaction) = self.reader.next(scn).await.unwrap() {
-            let rank = |tablet: TabletId| (tablet == self.tablet).then_some(0);
-            for change in transaction.changes(rank).unwrap().unwrap() {
-                let change = change.unwrap();
-                let images = change.images(&self.types).unwrap();
-                let version =
-                    |values: Option<Vec<_>>| values.into_iter().flatten().map(text).collect::<Version>();
-                changes.push([version(images.old), version(images.new)]);
-            }
-        }
-        changes
+        read_versions(&mut self.reader, scn, self.tablet, &self.types).await
     }
 
     /// The log must have each step as one change, except that it has `substitutes` for some columns.
@@ -113,18 +102,6 @@ impl<'c> Table<'c> {
         for (number, change) in logged.iter().enumerate() {
             assert_same(change, &versions[number..number + 2], steps[number]);
         }
-    }
-}
-
-fn text(value: LoggedValue<'_>) -> String {
-    match value {
-        LoggedValue::Known(ColumnValue::Null) => "NULL".to_owned(),
-        LoggedValue::Known(ColumnValue::Signed(number)) => number.to_string(),
-        LoggedValue::Known(ColumnValue::Json(text)) => text,
-        LoggedValue::Known(other) => panic!("the table has no {other:?}"),
-        LoggedValue::Bytes(bytes) => String::from_utf8(bytes.into_owned()).unwrap(),
-        LoggedValue::Unchanged => UNCHANGED.to_owned(),
-        LoggedValue::Missing => MISSING.to_owned(),
     }
 }
 

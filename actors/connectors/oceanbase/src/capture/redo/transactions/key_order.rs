@@ -280,8 +280,8 @@ mod tests {
     /// A change of the row with this hidden key.
     type Logged = (u64, Option<Values>, Option<Values>);
 
-    /// The keys of a heap table. The second is on a prefix.
-    fn keys() -> UniqueKeys {
+    /// A heap table with two keys. The second is on a prefix.
+    fn table() -> TableSchema {
         let column = |name: &str| Column {
             name: name.to_owned(),
             ..hidden_key_column()
@@ -294,7 +294,7 @@ mod tests {
                 prefix,
             }],
         };
-        let table = TableSchema {
+        TableSchema {
             name: TableName::new("d", "t"),
             engine: String::new(),
             columns: vec![column("id"), column("u"), column("n")].into(),
@@ -302,8 +302,15 @@ mod tests {
             estimated_rows: 0,
             estimated_bytes: 0,
             cascades: Vec::new(),
-        };
-        UniqueKeys::new(1, &table, &Vec::from_iter(&table.keys), Vec::new())
+        }
+    }
+
+    fn keys_of(table: &TableSchema) -> UniqueKeys {
+        UniqueKeys::new(1, table, &Vec::from_iter(&table.keys), Vec::new())
+    }
+
+    fn keys() -> UniqueKeys {
+        keys_of(&table())
     }
 
     fn push(
@@ -346,6 +353,20 @@ mod tests {
             DiffChange::Delete(before) => (values(before), None),
         });
         changes.collect()
+    }
+
+    #[test]
+    fn a_replaced_row_is_one_update_also_if_the_only_key_is_on_a_prefix() {
+        let mut table = table();
+        table.keys.remove(0);
+        let keys = keys_of(&table);
+
+        let mut order = KeyOrder::default();
+        push(&mut order, &keys, (1, Some([1, 10, 0]), None)).unwrap();
+        push(&mut order, &keys, (2, None, Some([1, 10, 1]))).unwrap();
+
+        let changes: Vec<_> = order.release(true).collect();
+        assert!(matches!(changes[..], [(_, DiffChange::Update { .. })]));
     }
 
     #[test]

@@ -11,7 +11,7 @@ pub(super) struct UniqueKeys {
     keys: Vec<Vec<KeyPart>>,
     /// The columns that the expressions in keys may read.
     expression_inputs: Vec<usize>,
-    /// The columns of the table's row key.
+    /// The columns of the table's row key, or else those of a unique key over prefixes or nullable columns.
     row_key: Option<Vec<usize>>,
 }
 
@@ -22,11 +22,16 @@ impl UniqueKeys {
         keys: &[&Key],
         expression_inputs: Vec<usize>,
     ) -> Self {
+        let columns_of = |key: &Key| key.parts.iter().map(|part| part.column).collect();
+        let row_key = table
+            .row_key_columns()
+            .or_else(|| table.keys.iter().find_map(columns_of));
+
         Self {
             table_id,
             keys: keys.iter().map(|key| key.parts.clone()).collect(),
             expression_inputs,
-            row_key: table.row_key_columns(),
+            row_key,
         }
     }
 
@@ -34,9 +39,16 @@ impl UniqueKeys {
         self.keys.is_empty()
     }
 
-    /// The row's values of the table's row key. `None` for a table without one.
+    /// The values that identify a row. `None` for a table without a unique key, and for values with NULL.
     pub(super) fn row_key_of(&self, row: &Row, builder: &mut RowBuilder) -> Option<Row> {
         let columns = self.row_key.as_ref()?;
+        if columns
+            .iter()
+            .any(|column| matches!(row.get(*column), Value::Null))
+        {
+            return None;
+        }
+
         builder.begin(columns.len().try_into().ok()?);
         for column in columns {
             builder.push_cell(row.cell(*column));
